@@ -1,4 +1,4 @@
-//! Hands images of this board to others.
+//! Serves this node's images to other nodes.
 
 use std::convert::Infallible;
 
@@ -7,14 +7,14 @@ use bramble_peering::PeerStream;
 use bramble_threads::JoinSet;
 use tokio::sync::mpsc;
 
-/// Boards that are served at the same time.
+/// The maximum number of concurrent streams.
 const STREAMS: usize = 32;
 
-/// No more boards will come: peering has ended.
+/// Peering has shut down, so no more streams will arrive.
 #[derive(Debug)]
 pub(crate) struct Closed;
 
-/// Serves whoever asks.
+/// Serves blob requests until `incoming` closes.
 pub(crate) async fn serve(
     images: ImageStore,
     mut incoming: mpsc::Receiver<PeerStream>,

@@ -1,4 +1,4 @@
-//! The board's own clock: never jumps, and goes on over restarts of the daemon.
+//! The node clock, which is monotonic across daemon restarts.
 
 use std::{
     fs, io,
@@ -10,17 +10,17 @@ use bramble_cluster::Timestamp;
 use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
-/// The file in the run folder that ties the clock's zero to the boot.
+/// The file in the run directory that stores the boot time.
 const FILE: &str = "board-clock";
 
-/// Milliseconds since the Unix epoch as the operating system believed at the first look after the
-/// boot; from there on by the time since boot, which nobody can set.
+/// Milliseconds since the Unix epoch. The system clock is sampled once per boot; after that, time
+/// advances with `CLOCK_BOOTTIME`, which cannot be set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BoardClock {
     booted_at: Timestamp,
 }
 
-/// What the run folder keeps.
+/// The format of the clock file.
 #[derive(Debug, Serialize, Deserialize)]
 enum Stored {
     V1 { boot_id: String, booted_at: Timestamp },
@@ -29,22 +29,22 @@ enum Stored {
 /// The clock could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadClockError {
-    /// The machine does not tell which boot this is.
+    /// The boot ID could not be read.
     #[error("failed to read the boot ID")]
     BootId(#[source] bramble_host::ReadBoardError),
     /// The file could not be written.
     #[error("failed to write {}", path.display())]
     Write {
-        /// Which.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
 }
 
 impl BoardClock {
-    /// The clock of this boot: the one that an earlier daemon left in `run`, or a new one.
+    /// Loads the clock that an earlier daemon of this boot saved in `run`, or creates one.
     pub(crate) fn load(run: &Path) -> Result<Self, LoadClockError> {
         let boot_id = bramble_host::boot_id(&bramble_host::Sources::default())
             .map_err(LoadClockError::BootId)?;
@@ -64,18 +64,17 @@ impl BoardClock {
         Ok(Self { booted_at })
     }
 
-    /// Now.
     pub(crate) fn now(&self) -> Timestamp {
         self.booted_at + since_boot()
     }
 
-    /// How the operating system's clock relates to this one now.
+    /// Samples the system clock together with this clock.
     pub(crate) fn system_clock(&self) -> SystemClock {
         SystemClock { system: bramble_containers::now(), board: self.now() }
     }
 }
 
-/// The operating system's clock and the board's, read at one instant.
+/// Simultaneous readings of the system clock and the node clock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SystemClock {
     system: Timestamp,
@@ -83,8 +82,7 @@ pub(crate) struct SystemClock {
 }
 
 impl SystemClock {
-    /// An instant that was read from the operating system's clock, by the board's clock. Right if
-    /// nobody set the former since.
+    /// Converts system time to node time. Assumes that the system clock was not set since `at`.
     pub(crate) fn board_time(self, at: Timestamp) -> Timestamp {
         if at > self.system {
             self.board + at.since(self.system)
@@ -116,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn instants_of_the_operating_systems_clock_are_translated() {
+    fn system_time_converts_to_node_time() {
         let at = Timestamp::from_millis;
         let clock = SystemClock { system: at(10_000), board: at(4_000) };
         assert_eq!(clock.board_time(at(9_500)), at(3_500));
@@ -124,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_of_another_boot_is_not_taken_over() {
+    fn a_clock_from_another_boot_is_ignored() {
         let run = tempfile::tempdir().expect("a folder");
         let stored = Stored::V1 { boot_id: "other".to_owned(), booted_at: Timestamp::default() };
         let bytes = postcard::to_stdvec(&stored).expect("encodes");

@@ -1,4 +1,4 @@
-//! The devices of this board: what the cluster is told of them, and how containers get them.
+//! Discovers this node's devices for the cluster, and maps them into containers.
 
 use std::{io, sync::Arc, thread, time::Duration};
 
@@ -7,20 +7,20 @@ use bramble_host::{Announcements, Places, Sources, devices};
 use bramble_workload::DeviceMapping;
 use tokio::sync::watch;
 
-/// What is plugged in is announced in parts, and then its drivers are loaded.
+/// A hotplugged device produces several uevents, and its drivers load afterwards.
 const SETTLE: Duration = Duration::from_millis(300);
 
-/// The devices of this board, as they are now.
+/// This node's current devices.
 pub(crate) type Devices = watch::Receiver<Arc<Vec<BoardDevice>>>;
 
-/// What looks for this board's devices.
+/// Watches this node's devices.
 pub(crate) struct WatchedDevices {
     places: Places,
     known: watch::Sender<Arc<Vec<BoardDevice>>>,
 }
 
 impl WatchedDevices {
-    /// Looks once.
+    /// Performs the initial scan.
     pub(crate) fn look(sources: &Sources) -> Self {
         let places = Places { sources: sources.clone(), ..Places::default() };
         let known = watch::Sender::new(Arc::new(devices::devices(&places)));
@@ -31,9 +31,8 @@ impl WatchedDevices {
         self.known.subscribe()
     }
 
-    /// Looks again whenever the kernel announces something, until nobody wants to know. `names_them` where
-    /// nobody else gives devices their lasting names. A thread listens: the kernel's announcements come by
-    /// no other way.
+    /// Rescans on each uevent until no subscriber is left. Set `names_them` if there is no udev to
+    /// create persistent device names. Reading uevents blocks, so it needs a thread.
     pub(crate) fn keep_watch(self, names_them: bool) {
         let thread = thread::Builder::new().name("devices".to_owned()).stack_size(256 * 1024);
         let begun = thread.spawn(move || {
@@ -88,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_container_gets_what_is_plugged_in_at_the_path_that_it_knows() {
+    fn a_hotplugged_device_is_mapped_to_the_requested_path() {
         let stick = BoardDevice {
             path: "/dev/ttyUSB3".to_owned(),
             usb: Some(UsbDevice { vendor: 0x10c4, product: 0xea60, serial: String::new() }),

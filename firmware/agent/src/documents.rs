@@ -1,4 +1,4 @@
-//! Secrets and configs on their way into containers. They reach no disk unencrypted.
+//! Delivers secrets and configs to containers. They are never written to disk unencrypted.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use bramble_containers::{ContainerFile, SpecError};
 
 use crate::template::{self, BoardFacts, values};
 
-/// What the documents of a task are.
+/// A task's secrets and configs.
 pub(crate) type Documents = BTreeMap<DocumentRevision, AssignedDocument>;
 
-/// The documents that a task needs; `None` if one of them is not here yet.
+/// The secrets and configs that a task needs; `None` if one has not arrived yet.
 pub(crate) fn needed(task: &AssignedTask, known: &Documents) -> Option<Documents> {
     let find = |file: &DocumentFile| match task.spec.reload_signal {
         Some(_) => known.iter().rfind(|(source, _)| source.id == file.id).map(|(_, newest)| newest),
@@ -37,7 +37,7 @@ pub fn expand(
     files(task, &facts, &spec, documents).map(|files| (spec, files))
 }
 
-/// The files that the container of a task gets. `spec` is the container's own, without templates.
+/// Builds the files for a task's container. The templates in `spec` must already be expanded.
 pub(crate) fn files(
     task: &AssignedTask,
     board: &BoardFacts,
@@ -59,9 +59,9 @@ pub(crate) fn files(
     made.collect()
 }
 
-/// Fills the templates of a document. Beside what all templates know, it may take in variables of the
-/// environment and other documents of the task: `{{env "NAME"}}`, `{{secret "target"}}`,
-/// `{{config "target"}}`.
+/// Expands a templated secret or config. Besides the common placeholders, it can use the task's
+/// environment, secrets and configs: `{{env "NAME"}}`, `{{secret "target"}}`, `{{config
+/// "target"}}`.
 fn fill(
     task: &AssignedTask,
     board: &BoardFacts,
@@ -91,7 +91,7 @@ fn fill(
     });
     match filled.map_err(|reason| SpecError { field: name_of(file), reason }) {
         Ok(text) => Ok(text.into_bytes().into()),
-        // The reason may quote what is in it.
+        // The original reason may quote the secret.
         Err(SpecError { field, .. }) if file.kind == DocumentKind::Secret => {
             let reason = "one of its templates cannot be filled in".to_owned();
             Err(SpecError { field, reason })

@@ -1,25 +1,25 @@
-//! Why the agent does not begin, or cannot go on.
+//! The agent's startup and fatal errors.
 
 use crate::clock::LoadClockError;
 
-/// The agent could not begin.
+/// The agent failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The board clock.
+    /// The node clock could not be initialized.
     #[error("failed to initialize the node's clock")]
     Clock(#[from] LoadClockError),
 }
 
-/// The agent cannot go on. The daemon ends then too.
+/// A fatal agent error, on which the daemon exits.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    /// The keeper is gone, and the containers with it.
+    /// The supervisor has exited, and its containers with it.
     #[error("lost the connection to the supervisor")]
     KeeperGone,
-    /// A part of the agent has ended, which none should.
+    /// A component exited unexpectedly.
     #[error("an agent component exited unexpectedly")]
     Ended,
-    /// A part of the agent has panicked.
+    /// A component panicked.
     #[error("an agent component failed")]
     Failed(#[from] tokio::task::JoinError),
 }

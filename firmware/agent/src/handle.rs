@@ -1,4 +1,4 @@
-//! The agent's handle: what the other parts of a board use.
+//! The agent's interface to the rest of the daemon.
 
 use std::{
     collections::BTreeMap,
@@ -44,53 +44,53 @@ use crate::{
     template::BoardFacts,
 };
 
-/// Between two looks at the sensors.
+/// The sensor polling interval.
 const VITALS: Duration = Duration::from_secs(10);
 
-/// Between two looks for images that have grown old.
+/// The image garbage collection interval.
 const TIDY: Duration = Duration::from_secs(6 * 3_600);
 
-/// The folder of the containers' links in the run folder.
+/// The subdirectory of the run directory for container network links.
 pub const LINKS: &str = "links";
-/// Who knows names outside of the cluster.
+/// Lists the upstream DNS servers.
 pub const RESOLV_CONF: &str = "/etc/resolv.conf";
 
-/// Bytes that the leader may take to hear of a new image before the loader is told that it is here.
+/// How long an image load waits for the leader to acknowledge the new image.
 const LISTED: Duration = Duration::from_secs(2);
 
-/// What the agent needs to know.
+/// The agent's configuration.
 #[derive(Debug, Clone)]
 pub struct AgentConfig {
-    /// The run folder (memory): the standing orders are kept here.
+    /// The run directory (tmpfs), where the last assignment is saved.
     pub run_dir: PathBuf,
-    /// The data folder: its file system is the one whose fill level is told.
+    /// The data directory. Disk usage is reported for its file system.
     pub data_dir: PathBuf,
-    /// The cluster that this board is a member of. Orders of another one are forgotten.
+    /// This node's cluster. A saved assignment from another cluster is ignored.
     pub cluster: ClusterId,
     /// This node.
     pub node: NodeId,
-    /// Drawn at this start of the daemon.
+    /// A random ID, generated at each daemon start.
     pub instance: u128,
-    /// Where the machine is looked at.
+    /// The paths from which host information is read.
     pub sources: Sources,
-    /// The links of this board's containers; those of tasks are made by the agent.
+    /// The network links of this node's containers. The agent creates those of tasks.
     pub links: ContainerLinks,
-    /// Whether nobody else gives this board's devices their lasting names, as udev does.
+    /// Whether to create persistent device names, because the host has no udev.
     pub names_devices: bool,
 }
 
-/// A task's container on this board.
+/// A task's container on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalContainer {
-    /// Which task's.
+    /// The task's ID.
     pub id: TaskId,
-    /// Where it is.
+    /// The container's status.
     pub status: ContainerStatus,
-    /// Its task, if the board is still ordered to have it.
+    /// The task, if it is still assigned to this node.
     pub task: Option<AssignedTask>,
 }
 
-/// The agent of this board. Cheap to clone; all clones are the same.
+/// A handle to this node's agent. Clones are cheap and share their state.
 #[derive(Debug, Clone)]
 pub struct Agent(Arc<Inner>);
 
@@ -112,10 +112,10 @@ struct Inner {
 }
 
 impl Agent {
-    /// Starts on a board that is a member of a cluster: re-attaches to the keeper's containers,
-    /// opens a session with whoever leads, and serves images to other boards.
+    /// Starts the agent on a cluster member: reattaches to the supervisor's containers, opens a
+    /// session with the leader, and serves images to other nodes.
     ///
-    /// `own_session` is for when this board itself leads.
+    /// `own_session` is used when this node is the leader.
     pub fn start(
         config: AgentConfig,
         peering: &Peering,
@@ -143,7 +143,7 @@ impl Agent {
         Ok(agent)
     }
 
-    /// The same, with what reaches other boards given from outside.
+    /// Starts the agent with a transport that the caller provides.
     pub fn start_in(
         config: AgentConfig,
         surroundings: Surroundings,
@@ -153,7 +153,7 @@ impl Agent {
         let (orders, starter) = load(&config, &surroundings)?;
         let saved = starter.assignment().unwrap_or_default();
         let (outbox, keys) = (Outbox::default(), TunnelKeys::default());
-        // Before anybody is told what this board is: a task whose device is missing is taken away.
+        // Scan before sending the node description: a task whose device is missing is evicted.
         let watched = WatchedDevices::look(&config.sources);
         let devices = watched.subscribe();
         let surroundings = tell_more(surroundings, keys.clone(), devices.clone());
@@ -226,7 +226,7 @@ impl Agent {
         self.0.node
     }
 
-    /// Who is where in the cluster, and which name means whom, as last heard.
+    /// The latest network map: the cluster's addresses and DNS names.
     pub fn network_map(&self) -> watch::Receiver<Arc<NetworkMap>> {
         self.0.orders.map()
     }
@@ -241,22 +241,22 @@ impl Agent {
         self.0.orders.maps().storage()
     }
 
-    /// What keeps the boards from having the address that they share, if anything does.
+    /// The reason why the floating IP is unavailable, if any.
     pub fn address_problem(&self) -> watch::Receiver<Option<String>> {
         self.0.address_problem.clone()
     }
 
-    /// Who leads, while there is a session.
+    /// The leader, while a session is open.
     pub fn leader(&self) -> Option<NodeId> {
         self.0.orders.subscribe().borrow().leader
     }
 
-    /// What the sensors said last.
+    /// The latest sensor readings.
     pub fn vitals(&self) -> Vitals {
         self.0.vitals.borrow().clone()
     }
 
-    /// The containers of this board's tasks, ended ones included.
+    /// The containers of this node's tasks, including exited ones.
     pub fn containers(&self) -> Vec<LocalContainer> {
         let assignment = Arc::clone(&self.0.orders.subscribe().borrow().assignment);
         let tasks: BTreeMap<TaskId, &AssignedTask> = self
@@ -292,24 +292,24 @@ impl Agent {
         newest(&current)
     }
 
-    /// Reads what a task of this board wrote.
+    /// Reads the logs of a task on this node.
     pub fn logs(&self, task: TaskId, query: LogQuery) -> Result<LogReader, LogError> {
         self.0.keeper.logs(task, query)
     }
 
-    /// The keeper, to run further processes in containers.
+    /// The supervisor, for running exec processes in containers.
     pub fn keeper(&self) -> &Keeper {
         &self.0.keeper
     }
 
-    /// The images of this board. The cluster hears of each change by itself; see
+    /// This node's image store. Changes are reported to the cluster automatically; see
     /// [`Self::images_listed`].
     pub fn images(&self) -> &ImageStore {
         &self.0.images
     }
 
-    /// Waits until a quorum knows of all images that are here now; at most two seconds, and whether
-    /// it does. For whoever has just loaded one and wants to use it.
+    /// Waits up to two seconds for the current image list to be committed, and returns whether it
+    /// was. Call this between loading an image and using it.
     pub async fn images_listed(&self) -> bool {
         let number = *self.0.images.changes().borrow();
         let mut listed = self.0.listed.clone();
@@ -317,8 +317,8 @@ impl Agent {
         matches!(timeout(LISTED, known).await, Ok(Ok(_)))
     }
 
-    /// Says goodbye before this board goes: waits until what runs here runs elsewhere, or cannot,
-    /// and the last reports have arrived; at most for `patience`. Whether it came to that.
+    /// Drains this node before shutdown. Waits up to `patience` until every task that can move runs
+    /// elsewhere and the final reports have arrived. Returns `false` on timeout.
     pub async fn leave(&self, patience: Duration) -> bool {
         self.0.is_leaving.send_replace(true);
         let mut current = self.0.orders.subscribe();
@@ -328,7 +328,7 @@ impl Agent {
         left
     }
 
-    /// Waits until a part of the agent fails, which none should: the daemon ends then too.
+    /// Waits until a component fails, which is fatal to the daemon.
     pub async fn failed(&self) -> AgentError {
         std::future::poll_fn(|context| {
             let mut tasks = self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner);
@@ -343,7 +343,7 @@ impl Agent {
         .await
     }
 
-    /// Ends everything of the agent. Containers are the keeper's and run on.
+    /// Stops the agent. Containers belong to the supervisor and keep running.
     pub fn shut_down(&self) {
         self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
     }
@@ -368,7 +368,7 @@ fn load(
     Ok((orders.clone(), Starter::load(*node, run_dir, file, orders)))
 }
 
-/// Has a board say by which key others know its end of encrypted networks, and which devices it has.
+/// Adds the public key for encrypted networks and the devices to the node description.
 fn tell_more(surroundings: Surroundings, keys: TunnelKeys, devices: Devices) -> Surroundings {
     let describe = surroundings.describe;
     let with_more = move || NodeDescription {
@@ -380,12 +380,12 @@ fn tell_more(surroundings: Surroundings, keys: TunnelKeys, devices: Devices) -> 
 }
 
 async fn keep_session(session: Session, keys: TunnelKeys) -> Result<Infallible, AgentError> {
-    // Without its key the others would take this board for one that has none.
+    // Wait for the key, or peers would conclude that this node has none.
     keys.settled().await;
     match session.run().await {}
 }
 
-/// Keeps the containers' networks as the map wants them.
+/// Reconciles container networking with the network map.
 async fn serve_network(
     (board, map): (NodeId, watch::Receiver<Arc<NetworkMap>>),
     links: ContainerLinks,
@@ -420,7 +420,7 @@ async fn watch_images(
     }
 }
 
-/// Removes images that have grown old, and tells them which the cluster's services need.
+/// Collects old images, and tells the store which images the cluster's services need.
 async fn tidy(
     images: ImageStore,
     mut map: watch::Receiver<Arc<NetworkMap>>,
@@ -428,7 +428,7 @@ async fn tidy(
     let mut ticks = interval_at(Instant::now() + TIDY, TIDY);
     loop {
         let now = Arc::clone(&map.borrow_and_update());
-        // Until the first map is here, it is empty.
+        // The map is empty until the leader has sent one.
         if now.generation != Generation::default() {
             let mut needed = now.images.clone();
             images.set_revisions(needed.remove(&NetworkMap::REVISION_IMAGES).unwrap_or_default());
@@ -441,7 +441,7 @@ async fn tidy(
     }
 }
 
-/// The images, as of a change that they contain at least.
+/// Lists the images. The list is at least as recent as its change number.
 fn listing(images: &ImageStore) -> Listing {
     let number = *images.changes().borrow();
     Listing { number, images: Arc::new(images.images()) }

@@ -1,9 +1,8 @@
-//! The image of a task, from wherever it is: this board, another one, or its registry.
+//! Gets a task's image from the local store, another node or its registry.
 //!
-//! An image crosses the home's way out once: the leader names the boards that have it, or the one
-//! that fetches it from the registry, and the others take it from there. Only if none of them gives it
-//! does a board ask the registry itself. What does not come is tried again, ever more seldom, and the
-//! task says why it waits.
+//! The cluster downloads each image once: the leader names the nodes that hold it, or the one that
+//! is pulling it, and the others fetch it from there. A node falls back to the registry only if all
+//! of those fail. Failures are retried with backoff and shown in the task's status.
 
 use std::{
     collections::BTreeSet,
@@ -24,25 +23,25 @@ use tokio::time::{sleep, timeout};
 
 use crate::{orders::Orders, outbox::Outbox};
 
-/// How often other boards are asked before the registry is: the one that fetches the image may have
-/// heard of it a moment later.
+/// The attempts to fetch from peers before using the registry. The node that pulls the image may
+/// receive its assignment slightly later.
 const BOARD_ROUNDS: usize = 4;
-/// Between two of these rounds.
+/// The delay between those attempts.
 const BOARD_PAUSE: Duration = Duration::from_secs(1);
-/// After the first failure; it doubles with each.
+/// The initial retry delay. It doubles with each failure.
 const AGAIN_FIRST: Duration = Duration::from_secs(5);
-/// After many failures.
+/// The maximum retry delay.
 const AGAIN_MAX: Duration = Duration::from_secs(300);
-/// Between two words on how far an image is: each is an entry in the cluster's log.
+/// The interval between progress reports, each of which costs a Raft log entry.
 const NEWS: Duration = Duration::from_secs(5);
 
 /// Gets images for tasks.
 #[derive(Clone)]
 pub(crate) struct Images {
     pub(crate) store: ImageStore,
-    /// Opens a conversation about blobs.
+    /// Opens a blob stream to a peer.
     pub(crate) dial: Dial,
-    /// What this board is.
+    /// This node's platform.
     pub(crate) platform: Platform,
     pub(crate) orders: Orders,
     pub(crate) outbox: Outbox,
@@ -60,7 +59,7 @@ pub(crate) struct Wanted<'a> {
 }
 
 impl Images {
-    /// The image of a task, once it is here. Waits as long as it takes; an error is for good.
+    /// Waits without a timeout until a task's image is available locally. Errors are permanent.
     pub(crate) async fn get(&self, task: &AssignedTask) -> Result<Digest, String> {
         let text = &task.spec.container.image.name;
         if let Some(image) = self.find(task) {
@@ -69,7 +68,7 @@ impl Images {
         let name: ImageName = text.parse().map_err(|error| chain(&error))?;
         let mut failures = 0;
         loop {
-            // Who has it changes while it is waited for.
+            // The holders can change between attempts.
             let task = self.renewed(task);
             let error = match self.fetch(&task, &name).await {
                 Ok(image) => return self.check(text, &image),
@@ -106,7 +105,7 @@ impl Images {
         }
     }
 
-    /// An image for another processor would start, end with 126, and start again.
+    /// Rejects an image for another architecture, which would exit with 126 in a restart loop.
     pub(crate) fn check(&self, name: &str, image: &StoredImage) -> Result<Digest, String> {
         if image.runs_on(&self.platform) {
             return Ok(image.digest);
@@ -161,7 +160,7 @@ impl Images {
         Ok(self.store.fetch(image, names, registries.collect(), progress).await?)
     }
 
-    /// A board that has an image, or will.
+    /// A blob source for a node that holds an image or is pulling it.
     pub(crate) fn source(&self, holder: &Peer) -> Box<dyn BlobSource> {
         let (dial, holder) = (Arc::clone(&self.dial), holder.clone());
         let address = holder.addresses.first().map(|address| address.ip().to_string());
@@ -169,14 +168,14 @@ impl Images {
         Box::new(BoardSource::new(name, move || dial(holder.clone())))
     }
 
-    /// The task as it is ordered now.
+    /// The task as it appears in the current assignment.
     fn renewed(&self, task: &AssignedTask) -> AssignedTask {
         let assignment = Arc::clone(&self.orders.subscribe().borrow().assignment);
         let renewed = assignment.tasks.iter().find(|other| other.id == task.id);
         renewed.unwrap_or(task).clone()
     }
 
-    /// Waits for a while, or until others have the image, or it may be had by another log-in.
+    /// Waits for `pause`, or until the image's holders or the registry credentials change.
     async fn wait(&self, task: &AssignedTask, pause: Duration) {
         let mut current = self.orders.subscribe();
         let others = current.wait_for(|current| {
@@ -189,7 +188,7 @@ impl Images {
         let _ = timeout(pause, others).await;
     }
 
-    /// Says how far an image is, if that takes long.
+    /// Reports the progress of a slow pull.
     fn progress(&self, id: TaskId, name: &ImageName) -> impl FnMut(Progress) + Send + use<> {
         let (images, name) = (self.clone(), name.familiar());
         let mut told = Instant::now();
@@ -202,7 +201,7 @@ impl Images {
         }
     }
 
-    /// Tells the cluster what a task waits for.
+    /// Reports why a task is waiting.
     pub(crate) fn tell(&self, id: TaskId, error: String) {
         let status = TaskStatus {
             state: TaskState::Preparing,
@@ -215,7 +214,7 @@ impl Images {
     }
 }
 
-/// How long to wait after an attempt that failed, and so many before it.
+/// The retry delay, given the number of earlier failures.
 pub(crate) fn again_after(failures: u32) -> Duration {
     AGAIN_FIRST.saturating_mul(1_u32.checked_shl(failures).unwrap_or(u32::MAX)).min(AGAIN_MAX)
 }
@@ -225,7 +224,7 @@ mod tests {
     use super::{Duration, again_after};
 
     #[test]
-    fn what_does_not_come_is_tried_ever_more_seldom() {
+    fn retries_back_off_exponentially() {
         let pauses = [0, 1, 2, 6, 40].map(again_after);
         assert_eq!(pauses, [5, 10, 20, 300, 300].map(Duration::from_secs));
     }

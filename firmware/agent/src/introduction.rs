@@ -1,6 +1,7 @@
-//! Keeps the session's and peering's idea of the managers the same.
+//! Synchronizes the manager list between the session and peering.
 //!
-//! On a board with a log, peering hears of them from the log; on every other from the session.
+//! Peering learns the managers from the Raft log if the node has one, and otherwise from the
+//! session.
 
 use std::{convert::Infallible, future::ready, sync::Arc};
 
@@ -12,7 +13,7 @@ use crate::{
     surroundings::{OwnSession, Surroundings},
 };
 
-/// What reaches other boards, through peering.
+/// Builds the agent's transport on top of peering.
 pub(crate) fn surroundings(peering: &Peering, own_session: OwnSession) -> Surroundings {
     let describing = peering.clone();
     let (me, others) = (peering.node_id(), peering.dial(Protocol::Session));
@@ -27,7 +28,7 @@ pub(crate) fn surroundings(peering: &Peering, own_session: OwnSession) -> Surrou
     }
 }
 
-/// The managers, as peering knows them: from its directory, or from when it was last a member.
+/// The managers from peering's directory, or else from the saved membership.
 fn managers(peering: &Peering) -> Managers {
     let directory = peering.directory();
     let mut peers = directory.managers();
@@ -39,7 +40,7 @@ fn managers(peering: &Peering) -> Managers {
     Managers { leader: directory.leader(), peers }
 }
 
-/// Keeps both sides the same, whichever has heard something.
+/// Propagates changes in both directions.
 pub(crate) async fn run(directory: Directory, managers: watch::Sender<Managers>) -> Infallible {
     let (mut changes, mut heard) = (directory.changes(), managers.subscribe());
     let mut is_session_news = false;
@@ -47,13 +48,13 @@ pub(crate) async fn run(directory: Directory, managers: watch::Sender<Managers>)
         if !is_session_news {
             managers.send_if_modified(|it| it.learn(directory.leader(), directory.managers()));
         }
-        // The directory is told whatever woke us: the log of a board that manages no more takes
-        // along what it had said, and the session, for which nothing changed, says nothing new.
+        // Update the directory on every wake-up: when a demoted manager's Raft instance stops, it
+        // clears the directory, and the unchanged session would not fill it again.
         let Managers { leader, peers } = heard.borrow_and_update().clone();
         directory.set_managers(&peers);
         directory.set_leader(leader);
         is_session_news = tokio::select! {
-            // What the session heard comes first: it is newer than what the directory had from it.
+            // The session goes first, because the directory's copy of its data is older.
             biased;
             Ok(()) = heard.changed() => true,
             Ok(()) = changes.changed() => false,
@@ -81,14 +82,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_end_of_a_boards_log_does_not_hide_the_leader_that_its_session_is_with() {
+    async fn stopping_raft_does_not_hide_the_sessions_leader() {
         let (directory, leader) = (Directory::default(), NodeId::from_random(1));
         let peers = vec![Peer { id: leader, addresses: Vec::new() }];
         let managers = watch::Sender::new(Managers::default());
         let running = tokio::spawn(run(directory.clone(), managers.clone()));
         managers.send_modify(|known| *known = Managers { leader: Some(leader), peers });
         until_led_by(leader, &directory).await;
-        // The board was demoted while it stood still, and its log ends only now.
+        // The node was demoted while it was paused, and its Raft instance stops only now.
         directory.set_managers(&[]);
         directory.set_leader(None);
         until_led_by(leader, &directory).await;

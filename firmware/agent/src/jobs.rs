@@ -1,5 +1,4 @@
-//! Jobs: what the agent has begun and does not wait for. One at a time for each task, in the order
-//! they were begun; many at a time for different ones.
+//! Background jobs. The jobs of one task run in order; those of different tasks run concurrently.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,41 +30,41 @@ use crate::{
     work::tasks,
 };
 
-/// Containers whose files are made at the same time.
+/// The maximum number of containers that are prepared concurrently.
 const PREPARING: usize = 4;
 
-/// What a job came to.
+/// A finished job.
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) id: TaskId,
     pub(crate) outcome: Outcome,
 }
 
-/// What a job came to; errors in a person's words.
+/// A job's result. Errors are user-facing messages.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// It may start, or not.
+    /// The result of preparing the container.
     Prepared(Result<(), String>),
-    /// The keeper has started it, or not.
+    /// The result of the start request to the supervisor.
     Started(Result<(), String>),
-    /// It was asked to stop, or was given back: nothing follows from that.
+    /// A stop or release finished, which needs no follow-up.
     Nothing,
-    /// It is gone.
+    /// The task was removed.
     Removed,
 }
 
-/// Where jobs are done.
+/// The running jobs.
 pub(crate) struct Jobs {
     tools: Tools,
     running: JoinSet<Done>,
     turns: BTreeMap<TaskId, Turn>,
 }
 
-/// What jobs are done with.
+/// The dependencies that jobs share.
 #[derive(Clone)]
 pub(crate) struct Tools {
     pub(crate) runtime: Runtime,
-    /// Gets the images that are not here.
+    /// Fetches missing images.
     pub(crate) supply: Images,
     pub(crate) board: BoardFacts,
     pub(crate) links: ContainerLinks,
@@ -74,7 +73,7 @@ pub(crate) struct Tools {
     pub(crate) preparing: Arc<Semaphore>,
 }
 
-/// Keeps a task's jobs in order, and tells the one under way to give up.
+/// Serializes a task's jobs, and can cancel the running one.
 #[derive(Debug, Clone, Default)]
 struct Turn {
     lock: Arc<Mutex<()>>,
@@ -101,8 +100,8 @@ impl Jobs {
         Self { tools, running: JoinSet::new(), turns: BTreeMap::new() }
     }
 
-    /// Takes away what an earlier daemon had begun for tasks and nobody can go on with: files of
-    /// containers that were never started, root file systems of those that have ended.
+    /// Removes an earlier daemon's leftovers: the files of task containers that never started, and
+    /// the root file systems of those that exited.
     pub(crate) async fn clean(&self, assignment: &Assignment) {
         let Tools { runtime, links, .. } = &self.tools;
         let known = Arc::clone(&runtime.keeper.containers().borrow());
@@ -134,7 +133,7 @@ impl Jobs {
         }
     }
 
-    /// The next job that ends; waits for ever if there is none. Cancel-safe.
+    /// Waits for the next job to finish; stays pending if there is none. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Done {
         loop {
             match self.running.join_next().await {
@@ -145,7 +144,7 @@ impl Jobs {
         }
     }
 
-    /// A job that has ended already, if there is one.
+    /// Returns a finished job without waiting.
     pub(crate) fn try_next(&mut self) -> Option<Done> {
         loop {
             match self.running.try_join_next()? {
@@ -155,7 +154,7 @@ impl Jobs {
         }
     }
 
-    /// Makes a task's file system and bundle.
+    /// Creates a task's root file system and bundle.
     pub(crate) fn prepare(&mut self, task: AssignedTask, documents: Documents) {
         let (tools, turn, id) = (self.tools.clone(), self.turn(task.id), task.id);
         self.running.spawn(async move {
@@ -174,8 +173,8 @@ impl Jobs {
         });
     }
 
-    /// Asks a task's container to stop after a `pause`; the keeper kills it after `grace`, or its own
-    /// period.
+    /// Signals a task's container after `pause`. The supervisor kills it after `grace`, which
+    /// defaults to the container's stop grace period.
     pub(crate) fn stop(&mut self, id: TaskId, pause: Duration, grace: Option<Duration>) {
         let keeper = self.tools.runtime.keeper.clone();
         self.running.spawn(async move {
@@ -188,7 +187,7 @@ impl Jobs {
         });
     }
 
-    /// Gives back the root file system of a container that has ended.
+    /// Releases the network, secrets and root file system of an exited container.
     pub(crate) fn release(&mut self, id: TaskId) {
         let (tools, turn) = (self.tools.clone(), self.turn(id));
         self.running.spawn(async move {
@@ -205,7 +204,7 @@ impl Jobs {
         });
     }
 
-    /// Takes away everything of a task.
+    /// Removes a task's container and all its resources.
     pub(crate) fn remove(&mut self, id: TaskId) {
         let (tools, turn) = (self.tools.clone(), self.turn(id));
         turn.give_up.cancel();
@@ -237,7 +236,8 @@ impl Tools {
         documents: Documents,
         give_up: &CancellationToken,
     ) -> Result<(), String> {
-        // Only the download is given up half-way; the rest is short, and is taken away as a whole.
+        // Only the long waits can be cancelled. The other steps are short, and are cleaned up
+        // together.
         let image = tokio::select! {
             image = self.supply.get(&task) => image?,
             () = give_up.cancelled() => return Err("cancelled".to_owned()),
@@ -256,7 +256,7 @@ impl Tools {
         };
         content.provide(&mut spec.mounts).await?;
         self.share_name_files(&task, &mut spec);
-        // What is local is quick, and does not wait behind downloads.
+        // Take the permit only now, so that quick local work does not queue behind downloads.
         let _slot = self.preparing.acquire().await.map_err(|error| chain(&error))?;
         let files = documents::files(&task, &self.board, &spec, &documents);
         let files = files.map_err(|error| chain(&error))?;
@@ -327,7 +327,7 @@ impl Tools {
         }
     }
 
-    /// Makes the network that the task's container has.
+    /// Sets up the network of a task's container.
     async fn network(&self, task: &AssignedTask) -> Result<NetworkMode, String> {
         if !task.spec.network_of.is_empty() {
             let namespace = task.network_of.and_then(|owner| self.links.namespace(owner.into()));
@@ -336,7 +336,7 @@ impl Tools {
         }
         let container = match task.spec.network() {
             ContainerNetwork::Nothing => LinkedContainer::default(),
-            // Without addresses only while a board is there that knows no networks.
+            // A task lacks addresses only while some node does not support networks.
             ContainerNetwork::Own if !task.attachments.is_empty() => linked(task),
             ContainerNetwork::Own | ContainerNetwork::Board => return Ok(NetworkMode::Board),
         };
@@ -354,7 +354,7 @@ impl Tools {
         self.runtime.remove_rootfs(names).await;
     }
 
-    /// Gives back the network of a container that has ended.
+    /// Releases the network of an exited container.
     async fn unlink(&self, id: ContainerId) {
         if let Err(error) = self.links.cut(id).await {
             tracing::warn!(%id, error = chain(&error), "failed to remove the task's network interface");
@@ -362,16 +362,16 @@ impl Tools {
     }
 }
 
-/// What the network must know of a task's container.
+/// The network configuration of a task's container.
 fn linked(task: &AssignedTask) -> LinkedContainer {
-    // What is no address was refused with the specification.
+    // Spec validation has already rejected invalid addresses.
     let resolvers = task.spec.container.dns_servers.iter();
     let resolvers = resolvers.filter_map(|server| server.parse().ok()).collect();
     let (places, home_places) = (task.attachments.clone(), task.home_places.clone());
     LinkedContainer { places, resolvers, home_places, ..LinkedContainer::default() }
 }
 
-/// Names a task's root file system in the store. Others there are not the agent's.
+/// The name of a task's root file system in the store. The prefix marks it as the agent's.
 fn rootfs_name(id: TaskId) -> String {
     format!("{TASK_ROOTFS}{id}")
 }

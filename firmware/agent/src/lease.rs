@@ -1,4 +1,4 @@
-//! Passes the leader's word on to the keeper, which ends what must not run twice if this daemon cannot.
+//! Forwards lease renewals to the supervisor, which stops at-most-once tasks if the daemon cannot.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -6,14 +6,14 @@ use bramble_containers::{CallError, Keeper};
 
 use crate::{error::AgentError, orders::Orders};
 
-/// Renews the keeper's lease with each word of the leader, for ever.
+/// Renews the supervisor's lease on each confirmation from the leader.
 pub(crate) async fn renew(orders: Orders, keeper: Keeper) -> Result<Infallible, AgentError> {
     let mut leases = orders.lease();
     loop {
         leases.changed().await.map_err(|_| AgentError::Ended)?;
         let lease = leases.borrow_and_update().clone();
         let left = lease.until.since(orders.now());
-        // A word that came too late changes nothing: the one before has run out, or will.
+        // A late renewal changes nothing: the previous lease has expired or will expire.
         if left == Duration::ZERO && !lease.tasks.is_empty() {
             continue;
         }

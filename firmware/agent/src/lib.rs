@@ -1,25 +1,24 @@
-//! The node's part of the cluster: what it is told to run, runs; what becomes of it, it tells.
+//! The node agent: runs the tasks assigned to this node and reports their status.
 //!
-//! This crate owns the session with the leader, the standing orders, and the reconcilers that turn
-//! them into containers. It decides nothing: `planner::plan_node` does, from the assignment and from
-//! what is observed here. The containers themselves are the keeper's and outlive this crate's
-//! process.
+//! This crate owns the session with the leader, the current assignment, and the reconcilers that
+//! turn it into containers. Decisions are made by `planner::plan_node`, from the assignment and the
+//! observed state. Containers belong to the supervisor and outlive the daemon.
 //!
 //! # Terms
-//! - **session**: the connection to whoever leads. There is one at a time, found again when lost.
-//! - **orders**: the last assignment taken, kept in the run folder, so that a restarted daemon goes
-//!   on where it was and a board without a leader goes on as it was told.
-//! - **outbox**: reports on their way, the latest of each task, until a quorum has them.
-//! - **work**: what is in hand, between the keeper's word and what was begun here.
-//! - **job**: one thing begun for one task. The loop never waits for it.
-//! - **board clock**: never jumps; instants are told to the leader by the cluster's clock.
+//! - **session**: the single connection to the leader, reopened when lost.
+//! - **orders**: the last accepted assignment. It is saved in the run directory, so that it stays
+//!   in effect after a daemon restart and without a leader.
+//! - **outbox**: the latest status report of each task, held until it is committed.
+//! - **work**: local task state, which combines the supervisor's view with the jobs in progress.
+//! - **job**: one background operation on one task. The loop never waits for it.
+//! - **node clock** (`BoardClock`): monotonic. Reports convert its timestamps to cluster time.
 //!
 //! # Invariants
-//! - An assignment older than the one there is is refused, whoever sends it, over restarts too.
-//! - Nothing waits for the leader: without one, tasks run on (or stop, if their service says so).
-//! - Nothing is polled: a loop wakes when something changed or a deadline has come. An idle agent
-//!   writes nothing to any disk.
-//! - A report is repeated until a quorum has it.
+//! - A stale assignment is rejected regardless of its sender, even after a daemon restart.
+//! - Nothing blocks on the leader: without one, tasks keep running unless their service is
+//!   configured to stop.
+//! - Loops wake on a change or a deadline instead of polling. An idle agent writes nothing to disk.
+//! - A report is resent until it is committed.
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,5 @@
-//! The board's standing orders: the last assignment it took, who gave it, and how fresh the
-//! leader's word is. Kept in the run folder, so that a restarted daemon goes on where it was.
+//! The last accepted assignment, the leader, and the time of its last confirmation. Saved in the
+//! run directory, so that a restarted daemon can resume.
 
 mod maps;
 mod record;
@@ -24,25 +24,25 @@ use crate::{
     work::Refusal,
 };
 
-/// The orders of the moment.
+/// The current assignment and session state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Current {
-    /// What to run. Generation 0 until a first assignment has come.
+    /// The tasks to run. Has generation 0 until the first assignment arrives.
     pub(crate) assignment: Arc<Assignment>,
-    /// Counts the sessions that brought an assignment: what was said in an earlier one is judged
-    /// anew by what the cluster knows in this one.
+    /// Counts the sessions that delivered an assignment. In each new one, earlier reports are
+    /// checked again against the cluster's state.
     pub(crate) session: u64,
-    /// Who leads, while a session is open.
+    /// The leader, while a session is open.
     pub(crate) leader: Option<NodeId>,
-    /// Whether the leader has said that this board may leave.
+    /// Whether the leader has allowed this node to leave.
     pub(crate) may_leave: bool,
     /// Whether a member has refused this node as removed from the cluster.
     pub(crate) is_removed: bool,
-    /// Counts how often a board that was cut off was confirmed again.
+    /// Counts the confirmations that ended a partition.
     pub(crate) confirmations: u64,
 }
 
-/// The standing orders. Clones share them.
+/// A handle to the assignment and session state. Clones share it.
 #[derive(Debug, Clone)]
 pub(crate) struct Orders(Arc<Shared>);
 
@@ -57,26 +57,26 @@ struct Shared {
     lease: watch::Sender<Lease>,
 }
 
-/// The tasks that must not run twice, and until when they may run here.
+/// The at-most-once tasks, and the deadline until which they may run on this node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Lease {
     pub(crate) tasks: Vec<TaskId>,
     pub(crate) until: Timestamp,
 }
 
-/// What heartbeats brought.
+/// State derived from heartbeat responses.
 #[derive(Debug, Clone, Copy, Default)]
 struct LeadersWord {
     /// When the last answered heartbeat was sent, less the age of the leader's quorum.
     confirmed_at: Option<Timestamp>,
-    /// The cluster clock, and this board's clock at the same instant.
+    /// Simultaneous readings of the cluster clock and the node clock.
     clocks: Option<(Timestamp, Timestamp)>,
     /// Whether an assignment came in this session.
     has_assigned: bool,
 }
 
 impl Orders {
-    /// The orders that an earlier daemon left in `run` for this cluster, if any.
+    /// Loads any state that an earlier daemon saved in `run` for this cluster.
     pub(crate) fn load(run: &Path, cluster: ClusterId, clock: BoardClock) -> Self {
         let record = Record::new(run, cluster);
         let assignment = Arc::new(record.assignment().unwrap_or_default());
@@ -89,27 +89,26 @@ impl Orders {
         Self(Arc::new(Shared { clock, record, current, map, maps, leader, lease }))
     }
 
-    /// Tells of each change.
     pub(crate) fn subscribe(&self) -> watch::Receiver<Current> {
         self.0.current.subscribe()
     }
 
-    /// This board's clock.
+    /// The time on the node clock.
     pub(crate) fn now(&self) -> Timestamp {
         self.0.clock.now()
     }
 
-    /// How the operating system's clock relates to this board's.
+    /// Samples the system clock together with the node clock.
     pub(crate) fn system_clock(&self) -> SystemClock {
         self.0.clock.system_clock()
     }
 
-    /// When the leader, and with it a quorum, was last known to count on this board.
+    /// When a leader with a quorum last confirmed this node.
     pub(crate) fn confirmed_at(&self) -> Option<Timestamp> {
         self.word().confirmed_at
     }
 
-    /// An instant of this board's clock, by the cluster's clock.
+    /// Converts node time to cluster time.
     pub(crate) fn cluster_time(&self, at: Timestamp) -> Timestamp {
         match self.word().clocks {
             Some((cluster, board)) if at > board => cluster + at.since(board),
@@ -132,12 +131,11 @@ impl Orders {
         });
     }
 
-    /// The session is over.
     pub(crate) fn session_ended(&self) {
         self.0.current.send_modify(|current| current.leader = None);
     }
 
-    /// Takes an assignment, unless it is older than the one there is.
+    /// Accepts an assignment unless it is stale.
     pub(crate) fn take(&self, assignment: Arc<Assignment>) {
         let current = self.0.current.borrow().assignment.generation;
         let offered = assignment.generation;
@@ -156,7 +154,7 @@ impl Orders {
         self.renew_lease();
     }
 
-    /// Takes a map of the network, unless it is older than the one there is.
+    /// Accepts a network map unless it is stale.
     pub(crate) fn take_map(&self, map: Arc<NetworkMap>) {
         if !is_newer(map.generation, self.0.map.borrow().generation) {
             return;
@@ -168,7 +166,7 @@ impl Orders {
         self.0.map.send_replace(map);
     }
 
-    /// Who is where, as last heard.
+    /// The latest network map.
     pub(crate) fn map(&self) -> watch::Receiver<Arc<NetworkMap>> {
         self.0.map.subscribe()
     }
@@ -178,12 +176,13 @@ impl Orders {
         &self.0.maps
     }
 
-    /// What an earlier daemon could not carry out.
+    /// The tasks that an earlier daemon failed to start.
     pub(crate) fn refusals(&self) -> Vec<Refusal> {
         self.0.record.refusals().unwrap_or_default()
     }
 
-    /// Notes it for the next daemon, before the leader is told: it replaces such tasks, so they must not start after all.
+    /// Saves failed starts for the next daemon. Call this before reporting them: the leader
+    /// replaces such tasks, so they must not start later.
     pub(crate) fn keep_refusals(&self, refusals: &[Refusal]) {
         if let Err(error) = self.0.record.keep_refusals(refusals) {
             tracing::warn!(%error, "failed to save the list of tasks that did not start");
@@ -195,7 +194,7 @@ impl Orders {
         self.0.current.send_modify(|current| current.is_removed = true);
     }
 
-    /// The leader says that this board may leave.
+    /// Records the leader's permission to leave.
     pub(crate) fn let_leave(&self) {
         self.0.current.send_modify(|current| current.may_leave = true);
     }
@@ -210,10 +209,11 @@ impl Orders {
         word.confirmed_at = word.confirmed_at.max(Some(confirmed_at));
         drop(word);
         if was_cut_off {
-            // The loop sleeps over heartbeats, but not over this.
+            // Ordinary heartbeats do not wake the reconciler, but the end of a partition must.
             self.0.current.send_modify(|current| current.confirmations += 1);
         }
-        // Only such tasks depend on it; without them an idle board writes nothing, not even here.
+        // Only at-most-once tasks need this. Without them, an idle node does not even write to
+        // tmpfs.
         if self.renew_lease()
             && let Err(error) = self.0.record.keep_confirmed_at(confirmed_at)
         {
@@ -221,7 +221,7 @@ impl Orders {
         }
     }
 
-    /// Until when tasks that must not run twice may run here; whether there are any.
+    /// Extends the lease of at-most-once tasks. Returns whether there are any.
     fn renew_lease(&self) -> bool {
         let confirmed_at = self.confirmed_at();
         let assignment = Arc::clone(&self.0.current.borrow().assignment);
@@ -239,7 +239,7 @@ impl Orders {
         has_some
     }
 
-    /// Tells of each change of it.
+    /// Subscribes to lease changes.
     pub(crate) fn lease(&self) -> watch::Receiver<Lease> {
         self.0.lease.subscribe()
     }

@@ -1,4 +1,4 @@
-//! Reports on their way to the leader: the latest of each task, kept until a quorum has it.
+//! Pending status reports: the latest of each task, kept until it is committed.
 
 use std::{
     collections::BTreeMap,
@@ -12,10 +12,10 @@ use tokio::sync::Notify;
 /// A task that passes through a state in less time than this never costs a log entry for it.
 const PASSING: Duration = Duration::from_millis(150);
 
-/// A report that was not taken for this long is said again in the same session.
+/// An unacknowledged report is resent in the same session after this long.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// The reports that the leader has not yet taken. Clones share them.
+/// The reports that the leader has not acknowledged. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Outbox(Arc<Shared>);
 
@@ -25,7 +25,7 @@ struct Shared {
     changed: Notify,
 }
 
-/// What waits, by task. At most one report a task: a later one replaces an earlier.
+/// At most one pending report per task: a newer one replaces the older.
 #[derive(Debug, Default)]
 struct Waiting {
     reports: BTreeMap<TaskId, Report>,
@@ -46,28 +46,28 @@ struct Sent {
 }
 
 impl Outbox {
-    /// Puts a report in, unless the task's waiting one is as new.
+    /// Queues a report, unless the task's pending one is at least as recent.
     pub(crate) fn put(&self, report: TaskReport, now: Instant) {
         self.waiting().put(report, now);
         self.0.changed.notify_one();
     }
 
-    /// Forgets what waits of a task that the cluster no longer knows.
+    /// Drops the reports of tasks that the cluster has deleted.
     pub(crate) fn retain(&self, is_known: impl Fn(TaskId) -> bool) {
         self.waiting().reports.retain(|id, _| is_known(*id));
     }
 
-    /// What to send now, under which number; `None` if nothing is due.
+    /// The next batch and its sequence number; `None` if nothing is due.
     pub(crate) fn collect(&self, now: Instant) -> Option<(u64, Vec<TaskReport>)> {
         self.waiting().collect(now)
     }
 
-    /// A quorum has what was sent under this number.
+    /// Marks a batch as committed.
     pub(crate) fn acknowledge(&self, sequence: u64) {
         self.waiting().acknowledge(sequence);
     }
 
-    /// A session began: everything that waits has to be said in it.
+    /// Marks all pending reports as unsent, for a new session.
     pub(crate) fn start_over(&self) {
         let mut waiting = self.waiting();
         waiting.sequence = 0;
@@ -78,17 +78,17 @@ impl Outbox {
         self.0.changed.notify_one();
     }
 
-    /// When [`Self::collect`] will next have something, if nothing is put in before.
+    /// When [`Self::collect`] will next return a batch, unless more reports are queued.
     pub(crate) fn next_due(&self) -> Option<Instant> {
         self.waiting().next_due()
     }
 
-    /// Whether everything was taken.
+    /// Whether every report has been acknowledged.
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting().reports.is_empty()
     }
 
-    /// Waits until something was put in. Cancel-safe; one waiter.
+    /// Waits until a report is queued. Cancel-safe; supports one waiter.
     pub(crate) async fn changed(&self) {
         self.0.changed.notified().await;
     }

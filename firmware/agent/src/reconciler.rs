@@ -1,8 +1,8 @@
-//! The loop that everything a board should have goes through: look, plan, begin, until there is
-//! nothing left to begin; then wait until something changes.
+//! The reconciliation loop: observe, plan and start actions until none is left, then wait for a
+//! change.
 //!
-//! Start-up, steady state and the return of a lost leader are the same path: a wake-up carries no
-//! data, each round looks at everything anew. What a round begins it does not wait for.
+//! The loop is level-triggered, so startup, steady state and reconnection share one code path. A
+//! round does not wait for the actions that it starts.
 
 use std::convert::Infallible;
 
@@ -10,28 +10,29 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::error::AgentError;
 
-/// Rounds without a wait. The second plans what the first one's actions make due later.
+/// The maximum number of consecutive rounds. The second schedules the deadlines that result from
+/// the first one's actions.
 const ROUNDS: u32 = 3;
 
-/// One kind of thing that a board should have: tasks, or the files of those that reload them.
+/// Reconciles one kind of resource: tasks, or their reloadable files.
 pub(crate) trait Reconcile: Send {
-    /// Looks at what there should be and what there is, and begins what leads from one to the other.
+    /// Compares desired and observed state, and starts the actions that converge them.
     fn step(&mut self) -> Step;
 
-    /// Waits until there is reason to look again. Cancel-safe.
+    /// Waits until another round is needed. Cancel-safe.
     fn changed(&mut self) -> impl Future<Output = Result<(), AgentError>> + Send;
 }
 
-/// What a round came to.
+/// The result of a round.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Step {
-    /// Whether anything was begun.
+    /// Whether any action was started.
     pub(crate) has_begun: bool,
-    /// When to look again if nothing changes before.
+    /// When to run the next round if nothing changes first.
     pub(crate) wake_at: Option<Instant>,
 }
 
-/// Reconciles until a part of the board is gone.
+/// Reconciles until a component that it depends on exits.
 pub(crate) async fn run<R: Reconcile>(mut reconciler: R) -> Result<Infallible, AgentError> {
     loop {
         let mut wake_at = None;
@@ -57,7 +58,7 @@ mod tests {
 
     use super::*;
 
-    /// Should have as many things as it was told last, and begins one a round.
+    /// Counts up to the desired value, by one per round.
     struct Counter {
         wanted: watch::Receiver<u32>,
         begun: u32,
@@ -88,7 +89,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reconciler_goes_on_until_it_is_settled_and_again_when_more_is_wanted() {
+    async fn a_reconciler_converges_and_resumes_when_the_desired_state_changes() {
         let (wanted, wants) = watch::channel(10);
         let (sender, mut progress) = watch::channel(Progress::default());
         let running = tokio::spawn(run(Counter { wanted: wants, begun: 0, progress: sender }));

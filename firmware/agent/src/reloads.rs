@@ -1,4 +1,4 @@
-//! Tasks that run on when their secrets or configs change: they get the new files, and then a signal.
+//! Reloads changed secrets and configs in running tasks: replaces the files, then sends a signal.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -15,19 +15,19 @@ use crate::{
     template::{self, BoardFacts},
 };
 
-/// Before what failed is tried again.
+/// The delay before a failed reload is retried.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// The tasks of this board that reload.
+/// The reconciler for tasks with a reload signal.
 #[derive(Debug)]
 pub(crate) struct Reloads {
     current: watch::Receiver<Current>,
     containers: watch::Receiver<Containers>,
     keeper: Keeper,
     board: BoardFacts,
-    /// What each task was given last.
+    /// The content last delivered to each task.
     given: BTreeMap<TaskId, Documents>,
-    /// Each ends with its task if it has failed.
+    /// Deliveries in progress. A failed one returns its task's ID.
     giving: JoinSet<Option<TaskId>>,
 }
 
@@ -67,7 +67,7 @@ impl Reconcile for Reloads {
             container.is_some_and(|it| matches!(it.state, ContainerState::Running { .. }))
         };
         self.given.retain(|id, _| runs(*id));
-        // One content after the other, so that the last one stays.
+        // Serialize deliveries, so that the newest content wins.
         if !self.giving.is_empty() {
             return Step { has_begun: false, wake_at: None };
         }

@@ -1,8 +1,8 @@
 //! The node's end of its session with the leader.
 //!
-//! One session is kept for ever: found, held, and found again when it breaks or goes silent. It
-//! carries orders one way (the whole assignment, fenced by its generation) and reports the other
-//! (until a quorum has them). Nothing waits for it: without a leader the board goes on as ordered.
+//! The session is reopened whenever it breaks or times out. It receives assignments, fenced by
+//! their generation, and sends reports until they are committed. Nothing blocks on it: without a
+//! leader, the node keeps its last assignment.
 
 mod open;
 mod search;
@@ -21,20 +21,21 @@ use self::{
 };
 use crate::{devices::Devices, orders::Orders, outbox::Outbox, prefetch::Prefetches};
 
-/// Says what this board is now.
+/// Returns this node's current description.
 pub type Describe = Arc<dyn Fn() -> NodeDescription + Send + Sync>;
 
-/// Whom to ask for the leader.
+/// The managers to contact when searching for the leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Managers {
-    /// The leader, as last heard.
+    /// The last known leader.
     pub leader: Option<NodeId>,
-    /// The managers, as last heard.
+    /// The last known managers.
     pub peers: Vec<Peer>,
 }
 
 impl Managers {
-    /// Takes over who manages and who leads, as far as that is known; whether that was news.
+    /// Updates the leader and the managers, ignoring empty values. Returns whether anything
+    /// changed.
     pub(crate) fn learn(&mut self, leader: Option<NodeId>, peers: Vec<Peer>) -> bool {
         let before = self.clone();
         if !peers.is_empty() {
@@ -45,27 +46,27 @@ impl Managers {
     }
 }
 
-/// All images of this board, as of their store's change of this number.
+/// This node's images as of the store's change `number`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Listing {
     pub(crate) number: u64,
     pub(crate) images: Arc<Vec<Image>>,
 }
 
-/// The node's end of its session, with all that goes in and comes out.
+/// The session's inputs and outputs.
 pub(crate) struct Session {
     pub(crate) dial: Dial,
-    /// Drawn at this start of the daemon.
+    /// A random ID, generated at each daemon start.
     pub(crate) instance: u128,
     pub(crate) managers: watch::Sender<Managers>,
     pub(crate) outbox: Outbox,
     pub(crate) prefetches: Prefetches,
     pub(crate) orders: Orders,
     pub(crate) describe: Describe,
-    /// What was last said.
+    /// The description that was last sent.
     pub(crate) described: NodeDescription,
     pub(crate) images: watch::Receiver<Listing>,
-    /// The number of the last listing that a quorum has.
+    /// The number of the last committed image listing.
     pub(crate) listed: watch::Sender<u64>,
     pub(crate) vitals: watch::Receiver<Vitals>,
     pub(crate) devices: Devices,
@@ -75,7 +76,7 @@ pub(crate) struct Session {
 type Search = BoxFuture<'static, Found>;
 
 impl Session {
-    /// Keeps a session with whoever leads, for ever.
+    /// Maintains a session with the current leader.
     pub(crate) async fn run(mut self) -> Infallible {
         let mut found = self.search().await;
         loop {

@@ -1,4 +1,4 @@
-//! What the agent reaches other boards through. Tests hand over their own.
+//! The agent's transport to other nodes, which tests replace.
 
 use std::{fmt, sync::Arc};
 
@@ -6,19 +6,19 @@ use bramble_peering::{BoxedStream, Dial, DiskKey};
 
 use crate::session::{Describe, Managers};
 
-/// Opens a session with this board's own leader, without a network.
+/// Opens an in-process session when this node is the leader.
 pub type OwnSession = Arc<dyn Fn() -> std::io::Result<BoxedStream> + Send + Sync>;
 
-/// What the agent reaches other boards through.
+/// The agent's transport to other nodes.
 #[derive(Clone)]
 pub struct Surroundings {
     /// Opens a connection for a session.
     pub sessions: Dial,
     /// Opens a connection for blobs.
     pub blobs: Dial,
-    /// Says what this board is now.
+    /// Returns this node's current description.
     pub describe: Describe,
-    /// Whom to ask for the leader, to begin with.
+    /// The initial managers for leader discovery.
     pub managers: Managers,
     /// Encrypts the cold start record.
     pub disk_key: DiskKey,

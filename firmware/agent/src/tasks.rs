@@ -1,4 +1,4 @@
-//! The tasks that a board should run, and what becomes of them.
+//! Reconciles this node's tasks and reports their status.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,10 +18,10 @@ use crate::{
     work::{Step, Work, tasks},
 };
 
-/// How long every board has to hear that a task gets no more connections, before it is asked to stop.
+/// The delay before the stop signal, so that every node can stop routing connections to the task.
 const LAST_CONNECTIONS: Duration = Duration::from_millis(100);
 
-/// The tasks of this board.
+/// The task reconciler.
 pub(crate) struct Tasks {
     orders: Orders,
     current: watch::Receiver<Current>,
@@ -34,12 +34,12 @@ pub(crate) struct Tasks {
     map: watch::Receiver<Arc<NetworkMap>>,
     /// The session in which tasks were last reported.
     session: u64,
-    /// What was last taken over from an assignment.
+    /// The assignment that was last applied.
     known: Option<Arc<Assignment>>,
 }
 
 impl Tasks {
-    /// Takes over what an earlier daemon left.
+    /// Resumes from the state that an earlier daemon left.
     pub(crate) async fn take_over(
         orders: Orders,
         (containers, checkups): (watch::Receiver<Containers>, watch::Receiver<Checkups>),
@@ -66,7 +66,7 @@ impl Tasks {
         }
     }
 
-    /// Looks and plans.
+    /// Observes the current state and plans the next actions.
     fn plan(&mut self) -> NodePlan {
         // A confirmation vouches only for an assignment that is read after it.
         self.current.mark_unchanged();
@@ -98,7 +98,7 @@ impl Tasks {
         self.starter.plan(&current, &observed, now)
     }
 
-    /// Begins what was planned; whether there was anything.
+    /// Starts the plan's actions and queues its reports. Returns whether it had actions.
     fn carry_out(&mut self, plan: NodePlan) -> bool {
         let now = self.orders.now();
         let has_actions = !plan.actions.is_empty();
@@ -117,7 +117,8 @@ impl Tasks {
             NodeAction::Prepare(id) => {
                 let Some(known) = &self.known else { return };
                 let Some(task) = known.tasks.iter().find(|task| task.id == id) else { return };
-                // Not all is here when this daemon has just begun, or the leader cannot read it yet.
+                // Secrets and configs are missing just after a daemon start, or while the leader
+                // cannot read them.
                 if let Some(documents) = documents::needed(task, &known.documents) {
                     self.work.set(id, Step::Preparing { since: now });
                     self.jobs.prepare(task.clone(), documents);
@@ -127,7 +128,8 @@ impl Tasks {
                 self.work.set(id, Step::Starting { since: now });
                 self.jobs.start(id);
             }
-            // The keeper knows the signal, and kills after the grace period even without us.
+            // The supervisor knows the signal, and enforces the grace period even without the
+            // daemon.
             NodeAction::Signal { id, reason, .. } => {
                 self.work.signalled(id, reason, now);
                 let pause = if self.is_reached(id) { LAST_CONNECTIONS } else { Duration::ZERO };
@@ -174,7 +176,7 @@ impl Tasks {
                 tracing::info!(%id, error, "failed to prepare task");
                 self.give_up(id, Step::Refused { error, at });
             }
-            // From here on the keeper knows.
+            // From here on, the supervisor tracks the state.
             Outcome::Started(Ok(())) if is_starting => self.work.set(id, Step::None),
             Outcome::Started(Err(error)) if is_starting => {
                 tracing::info!(%id, error, "failed to start task");
@@ -202,7 +204,7 @@ impl Reconcile for Tasks {
             changed = self.starter.changed() => changed?,
             done = self.jobs.next() => self.done(done),
         }
-        // Whatever else has ended by now is looked at together.
+        // Handle all other finished jobs in the same round.
         while let Some(done) = self.jobs.try_next() {
             self.done(done);
         }

@@ -1,11 +1,11 @@
-//! Templates in a task's specification: the placeholders that Docker Swarm knows.
+//! Expands Docker Swarm's template placeholders in a task spec.
 
 use bramble_cluster::{
     AssignedTask, ContainerSpec, MountKind, NodeDescription, NodeId, Platform, template::Context,
 };
 use bramble_containers::SpecError;
 
-/// What a task may learn of its board through templates.
+/// The node properties available to templates.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct BoardFacts {
     /// The node.
@@ -17,14 +17,14 @@ pub(crate) struct BoardFacts {
 }
 
 impl BoardFacts {
-    /// What a board says of itself.
+    /// Extracts them from a node description.
     pub(crate) fn of(id: NodeId, described: &NodeDescription) -> Self {
         let (hostname, platform) = (described.hostname.clone(), described.platform.clone());
         Self { id, hostname, platform }
     }
 }
 
-/// The container of a task, with the templates filled in environment, host name and mounts.
+/// A task's container spec, with the templates in its environment, hostname and mounts expanded.
 pub(crate) fn fill(task: &AssignedTask, board: &BoardFacts) -> Result<ContainerSpec, SpecError> {
     let values = values(task, board);
     let mut spec = task.spec.container.clone();
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn environment_host_name_and_mounts_learn_of_task_and_board() {
+    fn templates_expand_in_environment_hostname_and_mounts() {
         let mount = |kind| Mount { kind, target: "/x".to_owned(), is_read_only: false };
         let name = "data-{{.Task.Slot}}".to_owned();
         let volume = MountKind::Volume {
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_that_makes_no_sense_is_refused_by_field() {
+    fn an_invalid_template_error_names_the_field() {
         for (index, text) in ["A={{.Nothing}}", "B={{.Task.ID"].into_iter().enumerate() {
             let error = filled(|spec| {
                 spec.environment = vec!["C=1".to_owned(); index];
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_written_there_is_filled_or_refused() {
+    fn arbitrary_input_is_expanded_or_rejected() {
         const PIECES: [&str; 8] = ["{{", "}}", " ", ".Task.Slot", ".Task", "ä", "}", "{"];
         let values =
             Context { slot: Some(bramble_cluster::Slot::Replica(2)), ..Context::default() };
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_secret_is_not_repeated_without_end() {
+    fn expansion_size_is_limited() {
         let values =
             Context { slot: Some(bramble_cluster::Slot::Replica(2)), ..Context::default() };
         let text = "{{secret `a`}}".repeat(1_000);

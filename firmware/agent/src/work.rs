@@ -1,5 +1,5 @@
-//! What this board has in hand: how far each task is, between what the keeper says of its containers
-//! and what the agent itself has begun. Pure; the planner sees it as [`Observed`].
+//! Local task state, combined from the supervisor's container states and the agent's jobs. Does no
+//! I/O; the planner sees it as [`Observed`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,54 +11,54 @@ use bramble_containers::{Checkups, ContainerState, Containers, Health as Verdict
 use bramble_planner::node::{Health, Observed, ObservedTask, Phase, Reported, StopReason};
 use serde::{Deserialize, Serialize};
 
-/// The containers of tasks. What the keeper has for others, the agent neither sees nor touches.
+/// The containers of tasks. The agent ignores the supervisor's other containers.
 pub(crate) type TaskContainers<'a> = BTreeMap<TaskId, &'a ContainerState>;
 
-/// Of all containers, those of tasks.
+/// Selects the containers that belong to tasks.
 pub(crate) fn tasks(containers: &Containers) -> TaskContainers<'_> {
     containers.values().filter_map(|it| Some((it.owner.task()?, &it.state))).collect()
 }
 
-/// What the board has in hand.
+/// The local state of all tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Work {
     tasks: BTreeMap<TaskId, InHand>,
 }
 
-/// What is known of a task beyond its container.
+/// The task state that the supervisor does not track.
 #[derive(Debug, Clone, Default)]
 struct InHand {
     step: Step,
     stop: Option<Stop>,
     reported: Option<Reported>,
     spec: Option<Arc<TaskSpec>>,
-    /// Whether its container works; after its end, whether it last did.
+    /// The container's health status; after an exit, the last known one.
     health: Health,
-    /// Whether what its container no longer needs was given back after its end.
+    /// Whether the exited container's resources have been released.
     is_released: bool,
 }
 
-/// What the agent has begun, or what came of it.
+/// The agent's current operation on a task, or its result.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Nothing; or the keeper has it.
+    /// No operation is in progress, or the supervisor tracks the container.
     #[default]
     None,
-    /// Its file system is being made.
+    /// The root file system is being created.
     Preparing { since: Timestamp },
-    /// It may start.
+    /// The task is ready to start.
     Prepared { since: Timestamp },
-    /// It could not be prepared.
+    /// Preparation failed.
     Refused { error: String, at: Timestamp },
-    /// The keeper was asked to start it.
+    /// The start request was sent to the supervisor.
     Starting { since: Timestamp },
-    /// The keeper did not start it.
+    /// The supervisor failed to start the container.
     Failed { error: String, at: Timestamp },
-    /// It is being taken away.
+    /// The task is being removed.
     Removing,
 }
 
-/// A task that has ended without a container, so that the keeper knows nothing of it.
+/// A task that failed without a container, so the supervisor has no record of it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Refusal {
     id: TaskId,
@@ -67,7 +67,7 @@ pub(crate) struct Refusal {
     at: Timestamp,
 }
 
-/// A stop that was asked for.
+/// A requested stop.
 #[derive(Debug, Clone, Copy)]
 struct Stop {
     signalled_at: Timestamp,
@@ -76,7 +76,7 @@ struct Stop {
 }
 
 impl Work {
-    /// Of a daemon whose predecessor left these.
+    /// Restores the failed starts that the previous daemon saved.
     pub(crate) fn after(refusals: Vec<Refusal>) -> Self {
         let mut work = Self::default();
         for Refusal { id, was_prepared, error, at } in refusals {
@@ -99,8 +99,7 @@ impl Work {
         self.tasks.iter().filter_map(refusal).collect()
     }
 
-    /// Takes over what an assignment says of the tasks. Tasks that are neither in it nor here in
-    /// any form are forgotten.
+    /// Records the specs of assigned tasks, and drops tasks that are neither assigned nor present.
     pub(crate) fn know(&mut self, assignment: &Assignment, containers: &TaskContainers<'_>) {
         for task in &assignment.tasks {
             self.tasks.entry(task.id).or_default().spec = Some(Arc::clone(&task.spec));
@@ -111,8 +110,8 @@ impl Work {
         });
     }
 
-    /// Takes over what the tests of the running containers say. One that was not looked at yet may
-    /// have a test.
+    /// Records the health status of running containers. A container without a status yet may still
+    /// have a health check.
     pub(crate) fn examine(&mut self, containers: &TaskContainers<'_>, checkups: &Checkups) {
         let runs = |state: &ContainerState| matches!(state, ContainerState::Running { .. });
         for (id, _) in containers.iter().filter(|(_, state)| runs(state)) {
@@ -131,7 +130,7 @@ impl Work {
         }
     }
 
-    /// What the planner gets to see. Instants of the keeper's clock are read through `board_time`.
+    /// Builds the planner's input. `board_time` converts the supervisor's timestamps.
     pub(crate) fn observed(
         &self,
         containers: &TaskContainers<'_>,
@@ -150,12 +149,10 @@ impl Work {
         Observed { tasks: ids.into_iter().map(observe).collect(), confirmed_at }
     }
 
-    /// A step was begun or has ended.
     pub(crate) fn set(&mut self, id: TaskId, step: Step) {
         self.tasks.entry(id).or_default().step = step;
     }
 
-    /// How far the agent itself is with a task.
     pub(crate) fn step(&self, id: TaskId) -> &Step {
         self.tasks.get(&id).map_or(&Step::None, |task| &task.step)
     }
@@ -179,24 +176,24 @@ impl Work {
         self.tasks.get(&id)?.stop?.killed_at
     }
 
-    /// Nothing is left of a task.
+    /// Drops the state of a removed task.
     pub(crate) fn removed(&mut self, id: TaskId) {
         self.tasks.remove(&id);
     }
 
-    /// A report is on its way, and the outbox will see that it arrives.
+    /// Marks a report as acknowledged, because the outbox guarantees its delivery.
     pub(crate) fn reported(&mut self, report: &TaskReport, now: Timestamp) {
         let reported = Reported { state: report.status.state, at: now, is_acknowledged: true };
         self.tasks.entry(report.id).or_default().reported = Some(reported);
     }
 
-    /// A session began: what was reported in an earlier one is judged by the new assignment.
+    /// Resets the reported states, so that a new session's assignment determines what to report.
     pub(crate) fn forget_reports(&mut self) {
         self.tasks.values_mut().for_each(|task| task.reported = None);
     }
 
-    /// The tasks whose containers have ended since this was last asked: what they no longer need
-    /// can be given back. Their logs stay.
+    /// The tasks whose containers have exited since the last call. Their resources can be released,
+    /// except for the logs.
     pub(crate) fn newly_ended(&mut self, containers: &TaskContainers<'_>) -> Vec<TaskId> {
         let mut ended = Vec::new();
         for (id, state) in containers {
@@ -212,8 +209,8 @@ impl Work {
     }
 }
 
-/// How far a task is. What is being removed is that, whatever the keeper still says; otherwise the
-/// keeper's word on a container comes before the agent's memory of having asked for it.
+/// A task's phase. Removal takes precedence, then the supervisor's container state, then the
+/// agent's own step.
 fn phase(
     task: &InHand,
     container: Option<&ContainerState>,

@@ -56,7 +56,7 @@ fn made(task: &AssignedTask, known: &Documents) -> Result<Vec<ContainerFile>, Sp
 }
 
 #[test]
-fn a_task_waits_until_all_its_documents_are_here() {
+fn a_task_waits_for_all_its_secrets_and_configs() {
     let secret = file(DocumentKind::Secret, 1, "key");
     let newer = DocumentFile { revision: Version(4), ..secret.clone() };
     let task = task(vec![secret.clone()]);
@@ -79,7 +79,7 @@ fn secrets_and_configs_are_where_docker_puts_them() {
 }
 
 #[test]
-fn templates_take_in_the_task_its_environment_and_its_other_documents() {
+fn templates_can_use_the_task_environment_and_secrets() {
     let secret = file(DocumentKind::Secret, 1, "key");
     let config = file(DocumentKind::Config, 2, "/etc/site.conf");
     let task = task(vec![secret.clone(), config.clone()]);
@@ -89,7 +89,7 @@ fn templates_take_in_the_task_its_environment_and_its_other_documents() {
 }
 
 #[test]
-fn an_error_about_a_secret_says_nothing_of_what_is_in_it() {
+fn errors_do_not_leak_secret_content() {
     let (secret, config) = (file(DocumentKind::Secret, 1, "a"), file(DocumentKind::Config, 1, "a"));
     let refused = |file: &DocumentFile| {
         made(&task(vec![file.clone()]), &known(&[(file, "{{hunter2}}", true)])).unwrap_err()

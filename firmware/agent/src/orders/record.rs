@@ -1,4 +1,4 @@
-//! What of the orders outlives the daemon: small files in the run folder, which is memory.
+//! Assignment state that survives a daemon restart: small files in the run directory (tmpfs).
 
 use std::{
     fs, io,
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::work::Refusal;
 
-/// The files of one cluster's orders.
+/// The state files for one cluster.
 #[derive(Debug)]
 pub(super) struct Record {
     cluster: ClusterId,
@@ -20,7 +20,7 @@ pub(super) struct Record {
     refusals: PathBuf,
 }
 
-/// What is in each file. Orders of another cluster are none.
+/// The format of each file. Another cluster's files are ignored.
 #[derive(Debug, Serialize, Deserialize)]
 struct Stored<T> {
     cluster: ClusterId,
@@ -71,7 +71,7 @@ impl Record {
         self.write(&self.map, map)
     }
 
-    /// Without secrets, configs and log-ins: those who need them wait for the leader.
+    /// Omits secrets, configs and registry credentials. Tasks that need them wait for the leader.
     pub(super) fn keep_assignment(&self, assignment: &Assignment) -> Result<(), KeepError> {
         let Assignment { generation, mut tasks, .. } = assignment.clone();
         tasks.iter_mut().for_each(|task| task.registry_login = Content::default());
@@ -82,7 +82,7 @@ impl Record {
         self.write(&self.confirmed_at, &at)
     }
 
-    /// What the file holds; one that is missing, damaged or another cluster's holds nothing.
+    /// Returns `None` if the file is missing, corrupt or from another cluster.
     fn read<T: DeserializeOwned>(&self, path: &Path) -> Option<T> {
         let bytes = fs::read(path).ok()?;
         match format::decode(&bytes) {
@@ -95,7 +95,7 @@ impl Record {
         }
     }
 
-    /// Replaces the file as a whole, so that a daemon killed half-way leaves the old one.
+    /// Replaces the file atomically, so that a crash leaves the old version.
     fn write<T: Serialize>(&self, path: &Path, value: &T) -> Result<(), KeepError> {
         let fail = |source| KeepError { path: path.to_owned(), source };
         let bytes = format::encode(&Stored { cluster: self.cluster, value });

@@ -1,4 +1,4 @@
-//! Orders are taken in order, and survive the daemon.
+//! Tests of assignment ordering and persistence.
 
 use bramble_cluster::{AssignedTask, DesiredState, Generation, ServiceId, Slot, TaskId, TaskSpec};
 use bramble_cluster::{TaskStatus, Version};
@@ -54,7 +54,7 @@ fn an_older_assignment_is_refused() {
 }
 
 #[test]
-fn a_restarted_daemon_knows_its_orders_and_still_refuses_older_ones() {
+fn a_restarted_daemon_restores_its_assignment_and_rejects_stale_ones() {
     let run = tempfile::tempdir().expect("a folder");
     let given = assignment(2, 10, vec![task(OnPartition::Keep)]);
     load(run.path()).take(Arc::clone(&given));
@@ -65,7 +65,7 @@ fn a_restarted_daemon_knows_its_orders_and_still_refuses_older_ones() {
 }
 
 #[test]
-fn orders_of_another_cluster_are_none() {
+fn another_clusters_assignment_is_ignored() {
     let run = tempfile::tempdir().expect("a folder");
     load(run.path()).take(assignment(2, 10, Vec::new()));
     let clock = BoardClock::load(run.path()).expect("a clock");
@@ -74,7 +74,7 @@ fn orders_of_another_cluster_are_none() {
 }
 
 #[test]
-fn a_damaged_record_is_no_order() {
+fn a_corrupt_record_is_ignored() {
     let run = tempfile::tempdir().expect("a folder");
     load(run.path()).take(assignment(2, 10, vec![task(OnPartition::Keep)]));
     let path = run.path().join("assignment");
@@ -84,7 +84,7 @@ fn a_damaged_record_is_no_order() {
 }
 
 #[test]
-fn the_leaders_word_outlives_the_daemon_only_where_a_task_depends_on_it() {
+fn the_confirmation_is_saved_only_if_a_task_depends_on_it() {
     let run = tempfile::tempdir().expect("a folder");
     let at = Timestamp::from_millis(5_000);
     let age = Duration::from_millis(200);

@@ -1,4 +1,4 @@
-//! Reports wait until they are taken, and the latest word on a task is the only one.
+//! Tests of report retransmission and coalescing.
 
 use bramble_cluster::TaskStatus;
 
@@ -17,7 +17,7 @@ fn sent(outbox: &Outbox, now: Instant) -> Option<(u64, Vec<TaskState>)> {
 }
 
 #[test]
-fn a_report_waits_until_it_is_taken() {
+fn a_report_is_kept_until_acknowledged() {
     let outbox = Outbox::default();
     let now = Instant::now();
     outbox.put(report(1, TaskState::Running), now);
@@ -32,7 +32,7 @@ fn a_report_waits_until_it_is_taken() {
 }
 
 #[test]
-fn a_new_session_says_everything_again() {
+fn a_new_session_resends_pending_reports() {
     let outbox = Outbox::default();
     let now = Instant::now();
     outbox.put(report(1, TaskState::Running), now);
@@ -43,7 +43,7 @@ fn a_new_session_says_everything_again() {
 }
 
 #[test]
-fn a_state_that_is_passed_through_quickly_is_never_said() {
+fn a_transient_state_is_not_reported() {
     let outbox = Outbox::default();
     let now = Instant::now();
     outbox.put(report(1, TaskState::Preparing), now);
@@ -56,7 +56,7 @@ fn a_state_that_is_passed_through_quickly_is_never_said() {
 }
 
 #[test]
-fn news_of_a_task_replaces_what_was_on_its_way() {
+fn a_newer_report_replaces_one_in_flight() {
     let outbox = Outbox::default();
     let now = Instant::now();
     outbox.put(report(1, TaskState::Running), now);
@@ -70,7 +70,7 @@ fn news_of_a_task_replaces_what_was_on_its_way() {
 }
 
 #[test]
-fn tasks_that_the_cluster_forgot_are_not_reported() {
+fn deleted_tasks_are_not_reported() {
     let outbox = Outbox::default();
     let now = Instant::now();
     outbox.put(report(1, TaskState::Running), now);
@@ -80,7 +80,7 @@ fn tasks_that_the_cluster_forgot_are_not_reported() {
 }
 
 #[test]
-fn no_message_holds_more_reports_than_the_cluster_takes_at_once() {
+fn batches_respect_the_report_limit() {
     let outbox = Outbox::default();
     let now = Instant::now();
     let count = limits::REPORTS + 7;
@@ -93,7 +93,7 @@ fn no_message_holds_more_reports_than_the_cluster_takes_at_once() {
 }
 
 #[tokio::test]
-async fn putting_a_report_in_wakes_the_session() {
+async fn queueing_a_report_wakes_the_session() {
     let outbox = Outbox::default();
     outbox.put(report(1, TaskState::Running), Instant::now());
     tokio::time::timeout(Duration::from_secs(1), outbox.changed()).await.expect("woken");

@@ -1,4 +1,4 @@
-//! A session that is open.
+//! The event loop of an established session.
 
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
@@ -12,40 +12,40 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Found, Listing, Search, Session, search::learn};
 
-/// Without an answer to a heartbeat for this long, other managers are asked as well.
+/// After this long without a heartbeat response, other managers are tried in parallel.
 const UNANSWERED: Duration = Duration::from_millis(500);
 
-/// Without an answer for this long the connection is given up.
+/// After this long without a response, the connection is closed.
 const SILENT: Duration = Duration::from_secs(5);
 
 /// A message that cannot be sent for this long ends the session.
 const SEND: Duration = Duration::from_secs(2);
 
-/// Answers older than this many heartbeats are not waited for.
+/// The maximum number of outstanding heartbeats that are tracked.
 const HEARTBEATS_KEPT: usize = 50;
 
 /// How a session ended.
 pub(super) enum Ended {
-    /// Another board leads and has opened a session already.
+    /// A new leader has already opened a session.
     Replaced(Box<Found>),
-    /// Nothing was heard for too long; the search that is under way goes on.
+    /// The leader timed out. The search in progress continues.
     Silent(Search),
-    /// The connection broke or the board leads no more.
+    /// The connection failed or the peer lost leadership.
     Closed(String),
 }
 
-/// A session that is open.
+/// An established session.
 pub(super) struct Open<'a> {
     session: &'a mut Session,
     welcome: Welcome,
     sender: Sender<NodeMessage>,
     receiver: Receiver<LeaderMessage>,
-    /// The number of the last heartbeat, and when those not yet answered were sent.
+    /// The last heartbeat's number. `sent` holds the send times of outstanding heartbeats.
     number: u64,
     sent: VecDeque<(u64, Timestamp)>,
     answered_at: Instant,
     search: Option<Search>,
-    /// What the leader said last; the next change goes on from there.
+    /// The last assignment received, which is the base for the next delta.
     assignment: Arc<Assignment>,
     map: Arc<NetworkMap>,
 }
@@ -105,7 +105,7 @@ impl<'a> Open<'a> {
         }
     }
 
-    /// Everything a new leader has to know, whether or not an earlier one was told.
+    /// Sends all state that a new leader needs, even if an earlier leader received it.
     async fn begin(&mut self) -> Result<(), Ended> {
         let managers = std::mem::take(&mut self.welcome.managers);
         let leader = Some(self.welcome.leader);
@@ -113,13 +113,13 @@ impl<'a> Open<'a> {
         self.session.orders.session_began(&self.welcome);
         self.session.outbox.start_over();
         self.session.prefetches.set_orders(Vec::new());
-        // Heartbeats first: the leader counts from them.
+        // Heartbeat first: the leader's liveness timer depends on it.
         self.beat().await?;
         self.tell_images().await?;
         self.leave().await
     }
 
-    /// What happens next. Cancel-safe, so that every arm may be first.
+    /// Waits for the next event. Every arm is cancel-safe.
     async fn next(&mut self, pulse: &Pulse) -> Event {
         let session = &mut *self.session;
         let due = session.outbox.next_due().map(Instant::from_std);
@@ -191,7 +191,7 @@ impl<'a> Open<'a> {
         }
         self.answered_at = Instant::now();
         self.search = None;
-        // Said with every answer, since others may have named another leader meanwhile.
+        // Repeat this on every response, since peers may have named another leader meanwhile.
         let leader = Some(self.welcome.leader);
         self.session.managers.send_if_modified(|known| known.learn(leader, Vec::new()));
     }
@@ -225,7 +225,7 @@ impl<'a> Open<'a> {
         self.send(NodeMessage::Heartbeat { number: self.number, vitals }).await
     }
 
-    /// Says what the board is now, if that is not what was said last: addresses come and go.
+    /// Sends the node description if it has changed, for example its addresses.
     async fn describe(&mut self) -> Result<(), Ended> {
         let description = (self.session.describe)();
         if description == self.session.described {

@@ -1,4 +1,4 @@
-//! Finding the leader: ask the managers, several at a time, until one opens a session.
+//! Leader discovery: dials the managers concurrently until one opens a session.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -17,13 +17,13 @@ use tokio::{
 
 use super::Managers;
 
-/// How long after one manager the next is asked, while the first has not answered.
+/// The delay before dialing the next manager while an attempt is pending.
 const STAGGER: Duration = Duration::from_millis(60);
 
-/// How long one manager may take. One that knows no leader holds its answer back until it does.
+/// The timeout per attempt. A manager delays its response until it knows a leader.
 const ATTEMPT: Duration = Duration::from_secs(3);
 
-/// How long until a manager that sent us elsewhere, or failed, is asked again.
+/// The initial delay before retrying a manager that redirected or failed.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 
 /// The pause doubles with each failure in a row, up to this.
@@ -36,7 +36,7 @@ pub(super) struct Found {
     pub(super) receiver: Receiver<LeaderMessage>,
 }
 
-/// What became of asking one board.
+/// The result of one attempt.
 enum Answer {
     Opened(Box<Found>),
     Elsewhere { leader: Option<Peer>, managers: Vec<Peer> },
@@ -44,7 +44,7 @@ enum Answer {
     Failed { reason: String },
 }
 
-/// Finds the leader and opens a session; takes as long as it takes. Cancel-safe.
+/// Finds the leader and opens a session, without a timeout. Cancel-safe.
 pub(super) async fn find(dial: Dial, hello: Hello, managers: watch::Sender<Managers>) -> Found {
     let mut news = managers.subscribe();
     let mut asking =
@@ -59,7 +59,7 @@ pub(super) async fn find(dial: Dial, hello: Hello, managers: watch::Sender<Manag
                 if let Some(found) = asking.answered(board, answer, &managers) {
                     return found;
                 }
-                // A hint at the leader is followed at once.
+                // Follow a redirect immediately.
                 next_start = Instant::now();
             }
             () = sleep_until(start_at.unwrap_or_else(Instant::now)), if start_at.is_some() => {
@@ -74,7 +74,7 @@ pub(super) async fn find(dial: Dial, hello: Hello, managers: watch::Sender<Manag
     }
 }
 
-/// The boards being asked.
+/// The state of a search.
 struct Asking {
     dial: Dial,
     hello: Hello,
@@ -82,7 +82,7 @@ struct Asking {
     boards: BTreeMap<NodeId, Asked>,
 }
 
-/// One board that was asked before.
+/// The retry state of one manager.
 #[derive(Debug, Clone, Copy)]
 struct Asked {
     is_in_flight: bool,
@@ -91,7 +91,7 @@ struct Asked {
 }
 
 impl Asking {
-    /// Whom to ask next and when: whoever may be asked first, the leader before the others.
+    /// The manager that is due next, and when. The last known leader wins ties.
     fn candidate(&self, known: &Managers) -> Option<(Peer, Instant)> {
         let now = Instant::now();
         known
@@ -120,7 +120,7 @@ impl Asking {
         }));
     }
 
-    /// Takes an answer in. Boards that did not open a session are asked again after a pause.
+    /// Handles a response. A manager that did not open a session is retried after a delay.
     fn answered(
         &mut self,
         board: NodeId,
@@ -183,7 +183,7 @@ async fn greet(
     receiver.receive().await
 }
 
-/// Takes over what a board said of who manages and who leads.
+/// Records the leader and the managers from a redirect.
 pub(super) fn learn(managers: &watch::Sender<Managers>, leader: Option<Peer>, peers: Vec<Peer>) {
     managers.send_if_modified(|known| {
         let before = known.clone();

@@ -1,4 +1,4 @@
-//! The node's end of the session, against leaders that the tests play by hand.
+//! Tests of the session against scripted leaders.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +22,7 @@ use crate::clock::BoardClock;
 /// Nothing here takes this long unless it is broken.
 const SOON: Duration = Duration::from_secs(3);
 
-/// A board that the test plays: the connections made to it.
+/// A stub manager and its incoming connections.
 struct Board {
     id: NodeId,
     incoming: mpsc::Receiver<DuplexStream>,
@@ -35,7 +35,7 @@ struct Leading {
     hello: Hello,
 }
 
-/// The node under test, and the boards around it.
+/// The node under test and its stub managers.
 struct World {
     boards: Vec<Board>,
     outbox: Outbox,
@@ -121,7 +121,7 @@ fn world(count: u128, dead: u128) -> World {
 }
 
 impl World {
-    /// The next connection to board `number`, with the hello it began with.
+    /// Accepts the next connection to manager `number` and reads its hello.
     async fn asked(&mut self, number: usize) -> Leading {
         let incoming = &mut self.boards[number - 1].incoming;
         let stream = timeout(SOON, incoming.recv()).await.expect("in time").expect("a connection");
@@ -133,7 +133,7 @@ impl World {
         Leading { sender, receiver, hello }
     }
 
-    /// Board `number` leads: opens the session that the node asks for.
+    /// Accepts the node's session with manager `number` as the leader.
     async fn welcomed(&mut self, number: usize, term: u64) -> Leading {
         let mut leading = self.asked(number).await;
         let leader = self.boards[number - 1].id;
@@ -199,7 +199,7 @@ fn assignment(term: u64, version: u64) -> LeaderMessage {
 }
 
 #[tokio::test]
-async fn any_manager_shows_the_way_to_the_leader() {
+async fn any_manager_redirects_to_the_leader() {
     let mut world = world(3, 99);
     let mut lost = world.asked(1).await;
     assert_eq!(lost.hello.instance, 77);
@@ -211,7 +211,7 @@ async fn any_manager_shows_the_way_to_the_leader() {
 }
 
 #[tokio::test]
-async fn a_leader_that_nobody_had_named_is_found_through_a_hint() {
+async fn an_unknown_leader_is_found_through_a_redirect() {
     let mut world = world(2, 99);
     world.managers.send_modify(|known| known.peers.truncate(1));
     let mut lost = world.asked(1).await;
@@ -221,7 +221,7 @@ async fn a_leader_that_nobody_had_named_is_found_through_a_hint() {
 }
 
 #[tokio::test]
-async fn boards_that_do_not_answer_cost_little_time() {
+async fn unresponsive_managers_add_little_delay() {
     let mut world = world(3, 99);
     drop(std::mem::replace(&mut world.boards[0].incoming, mpsc::channel(1).1));
     let started = Instant::now();
@@ -232,7 +232,7 @@ async fn boards_that_do_not_answer_cost_little_time() {
 }
 
 #[tokio::test]
-async fn after_a_cut_the_session_opens_again_and_says_everything_again() {
+async fn a_broken_session_reconnects_and_resends_reports() {
     let mut world = world(1, 99);
     let mut leading = world.welcomed(1, 1).await;
     world.outbox.put(report(1, TaskState::Running), Instant::now());
@@ -254,7 +254,7 @@ async fn after_a_cut_the_session_opens_again_and_says_everything_again() {
 }
 
 #[tokio::test]
-async fn reports_are_said_again_until_they_are_taken() {
+async fn reports_are_resent_until_acknowledged() {
     let mut world = world(1, 99);
     let mut leading = world.welcomed(1, 1).await;
     world.outbox.put(report(1, TaskState::Running), Instant::now());
@@ -268,7 +268,7 @@ async fn reports_are_said_again_until_they_are_taken() {
 }
 
 #[tokio::test]
-async fn a_deposed_leader_hands_the_node_over() {
+async fn a_deposed_leader_redirects_the_node() {
     let mut world = world(2, 99);
     let mut first = world.asked(1).await;
     let mut second = world.asked(2).await;
@@ -291,7 +291,7 @@ async fn a_silent_leader_is_replaced_as_soon_as_another_answers() {
     let number = first.heartbeat().await;
     first.answer(number).await;
     let silent_since = Instant::now();
-    // The board asks the old leader as well, which does not answer that either.
+    // The node also redials the old leader, which still does not respond.
     let _again = world.asked(1).await;
     let _second = world.welcomed(2, 2).await;
     world.until_led_by(2).await;
@@ -320,7 +320,7 @@ async fn a_leader_that_answers_again_is_kept() {
 }
 
 #[tokio::test]
-async fn a_leader_that_answers_is_the_leader_whoever_was_named_meanwhile() {
+async fn a_heartbeat_response_overrides_other_leader_hints() {
     let mut world = world(2, 99);
     let mut leading = world.welcomed(1, 1).await;
     world.until_led_by(1).await;
@@ -333,7 +333,7 @@ async fn a_leader_that_answers_is_the_leader_whoever_was_named_meanwhile() {
 }
 
 #[tokio::test]
-async fn an_order_of_an_older_generation_is_refused_whoever_gives_it() {
+async fn a_stale_assignment_is_rejected_from_any_leader() {
     let mut world = world(1, 99);
     let mut leading = world.welcomed(1, 2).await;
     leading.send(assignment(2, 10)).await;
@@ -372,7 +372,7 @@ async fn an_answered_heartbeat_confirms_the_instant_it_was_sent() {
 }
 
 #[tokio::test]
-async fn a_board_that_leaves_says_so_to_every_leader() {
+async fn a_leaving_node_notifies_every_leader() {
     let mut world = world(1, 99);
     let mut leading = world.welcomed(1, 1).await;
     world.is_leaving.send_replace(true);
@@ -383,7 +383,7 @@ async fn a_board_that_leaves_says_so_to_every_leader() {
 }
 
 #[tokio::test]
-async fn images_are_told_at_the_start_and_whenever_they_change() {
+async fn images_are_reported_initially_and_on_change() {
     let mut world = world(1, 99);
     let mut leading = world.welcomed(1, 1).await;
     while leading.receive().await != (NodeMessage::Images { sequence: 0, images: Vec::new() }) {}

@@ -1,4 +1,4 @@
-//! The session of a witness: it sends heartbeats, follows the network map and takes no orders.
+//! The session of a witness: it sends heartbeats and follows the network map, but runs no tasks.
 
 use std::{convert::Infallible, io, sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{introduction, surroundings::OwnSession};
 
-/// A leader that answers no heartbeat for this long is given up.
+/// The session is closed after this long without a heartbeat response.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Keeps a session with the current leader, and publishes its network map to `maps`.

@@ -1,4 +1,4 @@
-//! What the planner gets to see of a task, from its first step to its last.
+//! Tests of the observed state throughout a task's life cycle.
 
 use bramble_cluster::{
     AssignedTask, ContainerId, DesiredState, ServiceId, Slot, TaskState, TaskStatus,
@@ -115,7 +115,7 @@ fn only_the_containers_of_tasks_are_seen() {
 }
 
 #[test]
-fn what_is_assigned_or_still_here_is_remembered_and_nothing_else() {
+fn only_assigned_or_present_tasks_are_retained() {
     let mut work = Work::default();
     let other = TaskId::from_random(2);
     work.know(&assignment(&[ID, other]), &containers(&None));
@@ -128,7 +128,7 @@ fn what_is_assigned_or_still_here_is_remembered_and_nothing_else() {
 }
 
 #[test]
-fn an_ended_container_is_given_back_once() {
+fn an_exited_container_is_released_once() {
     let mut work = Work::default();
     assert_eq!(work.newly_ended(&containers(&running())), []);
     assert_eq!(work.newly_ended(&containers(&exited(0))), [ID]);

@@ -1,4 +1,4 @@
-//! A board to test: a keeper in a folder of its own, an image store, and an agent.
+//! A test node: a supervisor in a temporary directory, an image store and an agent.
 
 use std::{
     collections::BTreeSet,
@@ -37,26 +37,26 @@ use crate::leader::{Door, Leader};
 
 /// How long anything may take before a test fails.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
-/// The name of the image that every board has: busybox that sleeps.
+/// The BusyBox image that every test node has.
 pub(crate) const IMAGE: &str = "docker.io/library/sleeper:latest";
 const STAND_IN: &str = env!("CARGO_BIN_EXE_bramble-agent-stand-in");
 
 static BOARDS: AtomicU32 = AtomicU32::new(0);
 
-/// A board; all of it ends with its value.
+/// A test node, torn down on drop.
 pub(crate) struct Board {
     pub(crate) layout: Layout,
     pub(crate) images: ImageStore,
     pub(crate) image: Digest,
     door: mpsc::Sender<tokio::io::DuplexStream>,
-    /// Where the board gets blobs from.
+    /// Dials the node's blob source.
     pub(crate) blobs: Dial,
     keeper: Child,
     folder: TempDir,
 }
 
 impl Board {
-    /// A board, and the door through which its agent will come to the leader.
+    /// Returns a node and the listener for its agent's sessions.
     pub(crate) async fn start() -> (Self, Door) {
         assert!(geteuid().is_root(), "these tests make real containers and must run as root");
         let folder = tempfile::tempdir().expect("a folder");
@@ -85,7 +85,7 @@ impl Board {
         }
     }
 
-    /// An agent on this board, as a new daemon would start it.
+    /// Starts an agent, as a new daemon would.
     pub(crate) async fn agent(&self) -> Agent {
         let keeper = self.connect().await;
         let door = self.door.clone();
@@ -122,7 +122,7 @@ impl Board {
         Agent::start_in(config, surroundings, keeper, self.images.clone()).expect("an agent")
     }
 
-    /// A task that runs a line of shell.
+    /// A task that runs a shell command.
     pub(crate) fn task(&self, number: u128, line: &str) -> AssignedTask {
         let container = ContainerSpec {
             image: ImageReference { name: IMAGE.to_owned(), digest: Some(self.image) },
@@ -155,14 +155,14 @@ impl Board {
         self.task(number, "trap 'exit 0' TERM; while :; do sleep 0.02; done")
     }
 
-    /// The same, but one that must not run twice.
+    /// A sleeping task that must not run twice.
     pub(crate) fn singleton(&self, number: u128) -> AssignedTask {
         let task = self.sleeper(number);
         let spec = TaskSpec { on_partition: OnPartition::Stop, ..TaskSpec::clone(&task.spec) };
         AssignedTask { spec: Arc::new(spec), ..task }
     }
 
-    /// A container that belongs to no task, created and not started. It sleeps.
+    /// Creates a sleeping standalone container without starting it.
     pub(crate) async fn create_own(&self, keeper: &Keeper, number: u128) -> ContainerId {
         let id = ContainerId::from_random(number);
         let rootfs = self.images.mount(&id.to_string(), self.image).await.expect("mounts");
@@ -188,14 +188,14 @@ impl Board {
         id
     }
 
-    /// Ends the keeper, and all containers with it, as a board's shutdown does.
+    /// Stops the supervisor and all containers, as a node shutdown does.
     pub(crate) fn end_keeper(&mut self) {
         let pid = Pid::from_raw(self.keeper.id().try_into().expect("a pid"));
         kill(pid, Signal::SIGTERM).expect("a keeper");
         assert!(self.keeper.wait().expect("waits").success());
     }
 
-    /// Mounts and bundles of tasks that are left on this board.
+    /// The task mounts and bundles that remain on this node.
     pub(crate) fn leftovers(&self) -> Vec<String> {
         let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mounts");
         let folder = self.folder.path().to_string_lossy().into_owned();
@@ -220,7 +220,7 @@ impl Drop for Board {
     fn drop(&mut self) {
         let pid = Pid::from_raw(self.keeper.id().try_into().expect("a pid"));
         for _ in 0..2 {
-            // One that was waited for has no number any more.
+            // The PID of a reaped process is no longer valid.
             if self.keeper.try_wait().expect("waits").is_none() {
                 let _ = kill(pid, Signal::SIGTERM);
             }
@@ -246,7 +246,7 @@ impl Drop for Board {
     }
 }
 
-/// The first process of a task's container, if it runs.
+/// The PID of a task's container, if it is running.
 pub(crate) fn pid(keeper: &Keeper, number: u128) -> Option<u32> {
     let id = TaskId::from_random(number);
     keeper.list().into_iter().find(|status| status.id == id.into()).and_then(|status| match status
@@ -257,7 +257,6 @@ pub(crate) fn pid(keeper: &Keeper, number: u128) -> Option<u32> {
     })
 }
 
-/// An image store in a folder.
 pub(crate) fn store(folder: PathBuf) -> ImageStore {
     ImageStore::open(ImageStoreOptions::new(folder)).expect("a store")
 }
@@ -289,7 +288,7 @@ pub(crate) async fn load_image(images: &ImageStore, builder: &ImageBuilder, name
     digest
 }
 
-/// What a leader is told that plays on this board's side of the door.
+/// Accepts the agent's next session with a stub leader.
 pub(crate) async fn session(door: &mut Door) -> Leader {
     Leader::welcome(door).await
 }

@@ -1,4 +1,4 @@
-//! The agent with a real keeper and real containers, under a leader that the tests play. Needs root.
+//! Tests of the agent with a real supervisor, real containers and a stub leader. Needs root.
 
 #![cfg(test)]
 

@@ -1,4 +1,4 @@
-//! A leader that the test plays: answers heartbeats, takes reports, hands out assignments.
+//! A stub leader that acknowledges heartbeats and reports, and sends assignments.
 
 use std::{
     collections::BTreeMap,
@@ -25,7 +25,7 @@ use tokio::{
 
 use crate::board::TIMEOUT;
 
-/// Where the agent's sessions come in.
+/// The listener for the agent's sessions.
 pub(crate) struct Door {
     pub(crate) incoming: mpsc::Receiver<DuplexStream>,
 }
@@ -49,7 +49,7 @@ impl Drop for Leader {
     }
 }
 
-/// What the serving task tells the test.
+/// The state that the serving task shares with the test.
 struct Heard {
     reported: watch::Sender<BTreeMap<TaskId, TaskStatus>>,
     images: watch::Sender<Vec<Image>>,
@@ -58,12 +58,12 @@ struct Heard {
 }
 
 impl Leader {
-    /// Opens the next session that the agent asks for.
+    /// Accepts the agent's next session.
     pub(crate) async fn welcome(door: &mut Door) -> Self {
         Self::welcome_in(door, 1).await
     }
 
-    /// The same, in this term.
+    /// Accepts the agent's next session in `term`.
     pub(crate) async fn welcome_in(door: &mut Door, term: u64) -> Self {
         let stream = timeout(TIMEOUT, door.incoming.recv()).await.expect("in time").expect("open");
         let (mut sender, mut receiver) = leader_side(stream);
@@ -87,20 +87,20 @@ impl Leader {
         Self { orders, reported, images, is_leaving, answers, term, version: 0, serving }
     }
 
-    /// Hands out an assignment of these tasks.
+    /// Sends an assignment with these tasks.
     pub(crate) async fn assign(&mut self, tasks: &[AssignedTask]) {
         self.version += 1;
         self.assign_as(self.version, tasks).await;
     }
 
-    /// The same, as made from this version of the state.
+    /// Sends an assignment with an explicit state version.
     pub(crate) async fn assign_as(&mut self, version: u64, tasks: &[AssignedTask]) {
         self.version = version;
         let generation = Generation { term: self.term, version: Version(version) };
         let mut tasks = tasks.to_vec();
         tasks.sort_by_key(|task| task.id);
         for task in &mut tasks {
-            // What was reported is what the cluster knows.
+            // Echo the reported status, as a real leader does.
             if let Some(status) = self.reported.borrow().get(&task.id) {
                 task.status = status.clone();
             }
@@ -124,7 +124,7 @@ impl Leader {
         }
     }
 
-    /// Waits until a task says what is wrong.
+    /// Waits until a task reports an error.
     pub(crate) async fn until_trouble(&self, task: &AssignedTask) -> String {
         let mut reported = self.reported.clone();
         let says = |status: &TaskStatus| !status.error.is_empty();

@@ -1,4 +1,4 @@
-//! Tasks from their order to their end, and over a restart of the daemon.
+//! Tests of the task life cycle, including daemon restarts.
 
 use std::{
     collections::BTreeSet,
@@ -88,7 +88,7 @@ async fn a_task_that_should_stop_stops_and_keeps_its_log() {
     let mut log = agent.logs(task.id, LogQuery::default()).expect("a log");
     let entry = log.next().await.expect("reads").expect("a line");
     assert_eq!(entry.line, b"hello");
-    // Its file system is given back, its log stays until the task is forgotten.
+    // The root file system is released, but the log stays until the task is deleted.
     let begin = Instant::now();
     while board.leftovers().iter().any(|left| left.contains("overlay")) {
         assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", board.leftovers());
@@ -99,7 +99,7 @@ async fn a_task_that_should_stop_stops_and_keeps_its_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_that_ends_by_itself_is_complete_or_failed() {
+async fn an_exited_task_is_complete_or_failed() {
     let (board, mut door) = Board::start().await;
     let _agent = board.agent().await;
     let mut leader = session(&mut door).await;
@@ -112,7 +112,7 @@ async fn a_task_that_ends_by_itself_is_complete_or_failed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restarted_daemon_goes_on_with_the_same_containers() {
+async fn a_restarted_daemon_reattaches_to_its_containers() {
     let (board, mut door) = Board::start().await;
     let first = board.agent().await;
     let mut leader = session(&mut door).await;
@@ -123,10 +123,10 @@ async fn a_restarted_daemon_goes_on_with_the_same_containers() {
     first.shut_down();
     drop((first, leader));
 
-    // One of them ends while nobody looks.
+    // One container exits while no daemon is running.
     kill_container(pids[4].expect("it runs"));
     let second = board.agent().await;
-    // Without a leader everything stays as it was ordered.
+    // Without a leader, the last assignment stays in effect.
     tokio::time::sleep(Duration::from_millis(300)).await;
     let containers = second.containers();
     assert_eq!(containers.len(), 5);
@@ -141,7 +141,7 @@ async fn a_restarted_daemon_goes_on_with_the_same_containers() {
     assert_eq!(now, pids[..4], "nothing was started again");
 }
 
-/// The leader may have heard of its end, and be starting its successor.
+/// The leader may have received the failure and be starting a replacement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_daemon_does_not_start_what_the_last_one_refused() {
     let (board, mut door) = Board::start().await;
@@ -152,7 +152,7 @@ async fn a_restarted_daemon_does_not_start_what_the_last_one_refused() {
     leader.assign(std::slice::from_ref(&task)).await;
     let error = leader.until_trouble(&task).await;
     assert_eq!(leader.status(&task).state, TaskState::Rejected);
-    // Nothing is in its way any more, by the orders that the next daemon finds.
+    // The next daemon finds an assignment in which the task could start.
     let tasks = [board.sleeper(1), board.sleeper(2)];
     leader.assign(&tasks).await;
     leader.until(&tasks[1..], TaskState::Running).await;
@@ -169,7 +169,7 @@ async fn a_restarted_daemon_does_not_start_what_the_last_one_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_belongs_to_no_task_survives_an_agent_that_has_nothing_to_run() {
+async fn standalone_containers_survive_an_empty_assignment() {
     let (board, mut door) = Board::start().await;
     let keeper = board.connect().await;
     let running = board.create_own(&keeper, 1).await;
@@ -201,14 +201,14 @@ async fn what_belongs_to_no_task_survives_an_agent_that_has_nothing_to_run() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_of_a_board_unmounts_what_its_tasks_stood_on() {
+async fn node_shutdown_unmounts_task_root_file_systems() {
     let (mut board, mut door) = Board::start().await;
     let agent = board.agent().await;
     let mut leader = session(&mut door).await;
     let task = board.sleeper(1);
     leader.assign(std::slice::from_ref(&task)).await;
     leader.until(&[task], TaskState::Running).await;
-    // The daemon is gone first, as always: only the keeper can do it.
+    // The daemon always exits first, so the supervisor has to unmount.
     agent.shut_down();
     drop(agent);
     let is_mounted = |board: &Board| board.leftovers().iter().any(|it| it.contains(" - overlay "));
@@ -218,7 +218,7 @@ async fn the_end_of_a_board_unmounts_what_its_tasks_stood_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_order_of_a_deposed_leader_stops_nothing() {
+async fn a_deposed_leaders_assignment_stops_nothing() {
     let (board, mut door) = Board::start().await;
     let agent = board.agent().await;
     let mut leader = Leader::welcome_in(&mut door, 5).await;
@@ -236,7 +236,7 @@ async fn an_order_of_a_deposed_leader_stops_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_image_that_nobody_gives_is_waited_for_and_the_task_says_why() {
+async fn a_task_waits_for_an_unavailable_image_and_reports_why() {
     let (board, mut door) = Board::start().await;
     let _agent = board.agent().await;
     let mut leader = session(&mut door).await;
@@ -257,7 +257,7 @@ async fn an_image_that_nobody_gives_is_waited_for_and_the_task_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_missing_image_is_fetched_from_a_board_that_holds_it() {
+async fn a_missing_image_is_fetched_from_a_peer() {
     let (mut board, mut door) = Board::start().await;
     let folder = tempfile::tempdir().expect("a folder");
     let holder = store(folder.path().join("images"));
@@ -293,7 +293,7 @@ async fn a_missing_image_is_fetched_from_a_board_that_holds_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_loads_an_image_learns_when_the_cluster_knows_it() {
+async fn images_listed_waits_for_the_leaders_acknowledgement() {
     let (board, mut door) = Board::start().await;
     let agent = board.agent().await;
     let leader = session(&mut door).await;
@@ -309,7 +309,7 @@ async fn whoever_loads_an_image_learns_when_the_cluster_knows_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_board_that_leaves_waits_until_it_may() {
+async fn a_leaving_node_waits_for_permission() {
     let (board, mut door) = Board::start().await;
     let agent = board.agent().await;
     let leader = session(&mut door).await;

@@ -1,4 +1,4 @@
-//! What a board does that its leader does not answer.
+//! Tests of a node that is partitioned from the leader.
 
 use std::{
     sync::atomic::Ordering,
@@ -11,7 +11,7 @@ use bramble_planner::timing::{CUT_OFF_AFTER, DOWN_AFTER};
 use crate::board::{Board, pid, session};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cut_off_board_stops_what_must_not_run_twice_and_keeps_the_rest() {
+async fn a_partitioned_node_stops_only_at_most_once_tasks() {
     let (board, mut door) = Board::start().await;
     let agent = board.agent().await;
     let mut leader = session(&mut door).await;
@@ -39,7 +39,7 @@ async fn a_cut_off_board_stops_what_must_not_run_twice_and_keeps_the_rest() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_of_the_daemon_is_no_cut() {
+async fn a_daemon_restart_is_not_a_partition() {
     let (board, mut door) = Board::start().await;
     let agent = board.agent().await;
     let mut leader = session(&mut door).await;
@@ -68,7 +68,7 @@ async fn a_daemon_that_hangs_runs_nothing_twice() {
     leader.until(&tasks, TaskState::Running).await;
     tokio::time::sleep(CUT_OFF_AFTER).await;
     let keeper = agent.keeper().clone();
-    // Nothing of it goes on. Its keeper does.
+    // The agent stops completely, but the supervisor keeps running.
     agent.shut_down();
     let mut containers = keeper.containers();
     let gone = containers.wait_for(|_| pid(&keeper, 2).is_none());

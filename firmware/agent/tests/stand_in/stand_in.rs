@@ -1,4 +1,4 @@
-//! A board without a daemon, for tests: the keeper and its helper. The test itself is the daemon.
+//! A supervisor and its OCI helper, for tests. The test itself acts as the daemon.
 
 use std::{ffi::OsString, process::ExitCode};
 
@@ -24,7 +24,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// `keep RUN_DIR DATA_DIR CGROUP`: a keeper whose daemon does nothing.
+/// `keep RUN_DIR DATA_DIR CGROUP`: runs a supervisor with an idle daemon.
 fn keep(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let mut next = || arguments.next().unwrap_or_default();
     let layout = Layout::new(next(), next(), next());
