@@ -1,16 +1,16 @@
-//! Who sees what a container writes as it writes it, and types into it.
+//! Attaching to a container's standard streams.
 
 use bramble_cluster::ContainerId;
 use bramble_containers::{Attachment, Keeper};
 
 use crate::{engine::Engine, error::EngineError, event::Event, id::Id};
 
-/// An attachment to a container: to the run under way, or to the next.
+/// An attach stream for a container's current run, or for the next if it is not running.
 #[derive(Debug)]
 pub struct Conversation {
-    /// What the container writes, and where it reads.
+    /// The container's output and input.
     pub attachment: Attachment,
-    /// Whether it has a terminal, which shows errors and output as one.
+    /// Whether the container has a TTY, which merges stdout and stderr.
     pub has_terminal: bool,
     keeper: Keeper,
     run: ContainerId,
@@ -18,10 +18,11 @@ pub struct Conversation {
 }
 
 impl Conversation {
-    /// Whoever types has gone. The container's input ends then if it was asked to.
+    /// Handles the end of the client's input: closes stdin if `StdinOnce` is set and there is no
+    /// TTY.
     pub async fn end_input(&self) {
         if self.is_input_once && !self.has_terminal {
-            // A container that has ended needs none.
+            // The container may already have exited.
             drop(self.keeper.close_input(self.run).await);
         }
     }

@@ -1,4 +1,4 @@
-//! Connecting containers to networks of their board, and disconnecting them, whether they run or not.
+//! Connects running or stopped containers to networks, and disconnects them.
 
 use bramble_cluster::ContainerId;
 
@@ -11,7 +11,7 @@ use crate::{
     networks::{Joining, Wishes},
 };
 
-/// What the network must know of a container that runs, or is about to.
+/// The network request of a running or starting container.
 pub(crate) fn joining(container: &Container) -> Result<Joining, EngineError> {
     let Container { id, name, config, host, endpoints, .. } = container;
     let mut names = vec![name.clone(), id.short()];
@@ -28,7 +28,8 @@ impl Engine {
     /// Connects a container to a network.
     ///
     /// # Errors
-    /// If it is there already, shares the network of somebody else, or cannot have what it wants.
+    /// If it is already connected, its network mode forbids it, or the endpoint cannot be
+    /// allocated.
     pub async fn connect(
         &self,
         id: Id,
@@ -69,7 +70,7 @@ impl Engine {
     /// Disconnects a container from a network.
     ///
     /// # Errors
-    /// If it is not there.
+    /// If it is not connected.
     pub async fn disconnect(&self, id: Id, network: &str) -> Result<(), EngineError> {
         let _turn = self.turn(id).await?;
         let container = self.get(id)?;
@@ -108,7 +109,7 @@ impl Engine {
         self.rearrange(&container, unlink).await
     }
 
-    /// By which name or id a container's record has a network.
+    /// The key (name or ID) under which a container's record lists a network.
     fn place_on(&self, container: &Container, network: &str) -> Option<String> {
         let networks = self.networks();
         let id = |name: &str| {
@@ -120,7 +121,7 @@ impl Engine {
         container.endpoints.keys().find(is_it).cloned()
     }
 
-    /// Changes the places of a container, at once if it runs. Nothing is changed if it cannot have them.
+    /// Changes a container's endpoints, immediately if it is running. A failure changes nothing.
     async fn rearrange(
         &self,
         container: &Container,

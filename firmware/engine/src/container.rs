@@ -1,4 +1,4 @@
-//! A container and all that is kept of it.
+//! The persistent record of a container.
 
 use std::collections::BTreeMap;
 
@@ -10,123 +10,123 @@ use serde::{Deserialize, Serialize};
 
 use crate::{endpoint::Endpoint, id::Id};
 
-/// A container of this board.
+/// A standalone container.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Container {
-    /// Which.
+    /// The container's ID.
     pub id: Id,
     /// Its name, without Docker's slash.
     pub name: String,
-    /// When it was made.
+    /// The creation time.
     pub created_at: Timestamp,
-    /// The image that it stands on.
+    /// The image's digest.
     #[serde(with = "text")]
     pub image: Digest,
-    /// What Docker calls that image's id.
+    /// The image ID that Docker reports.
     #[serde(with = "text")]
     pub image_id: Digest,
-    /// What it runs: what was asked for, and what its image says where nothing was.
+    /// The requested configuration, merged with the image's defaults.
     pub config: Config,
-    /// What it may have of its board.
+    /// Docker's `HostConfig`.
     pub host: HostConfig,
-    /// Its places on networks, by their names.
+    /// The endpoints, by network name.
     pub endpoints: BTreeMap<String, Endpoint>,
-    /// What is mounted into it.
+    /// The mounts.
     pub mounts: Vec<MountPoint>,
-    /// What has become of it.
+    /// The runtime state.
     pub state: State,
 }
 
-/// Something mounted into a container.
+/// A container's mount.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MountPoint {
-    /// What it is.
+    /// The mount type.
     pub kind: MountType,
-    /// A path of the board, or a volume's name.
+    /// A host path or a volume name.
     pub source: String,
-    /// Where in the container.
+    /// The path in the container.
     pub target: String,
-    /// Whether it cannot be written.
+    /// Whether the mount is read-only.
     pub is_read_only: bool,
-    /// Who sees what is mounted below a path of the board later.
+    /// The propagation mode of a bind mount.
     #[serde(default)]
     pub propagation: Propagation,
-    /// The options as they were asked for.
+    /// The options as requested.
     pub mode: String,
-    /// Whether the path is made if it is not there.
+    /// Whether a missing host path is created.
     pub is_made: bool,
-    /// Whether the volume was made for this container, without a name.
+    /// Whether this is an anonymous volume.
     pub is_anonymous: bool,
     /// Whether the image's files at the target are left out of a new volume.
     pub is_not_filled: bool,
-    /// The volume's labels if it is made.
+    /// The labels for a newly created volume.
     pub labels: BTreeMap<String, String>,
-    /// Bytes of memory; 0 is half of the board's.
+    /// The size of a tmpfs; 0 means half of the node's memory.
     pub size_bytes: u64,
-    /// Permission bits of memory; 0 is the usual.
+    /// The mode of a tmpfs; 0 selects the default.
     pub permissions: u32,
-    /// What the volume is a mount of if it is made: the options of Docker's `local` driver.
+    /// The `local` driver options for a newly created volume.
     #[serde(default)]
     pub options: BTreeMap<String, String>,
 }
 
-/// What is mounted.
+/// The type of a mount.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MountType {
-    /// A path of the board.
+    /// A host path.
     Bind,
     /// A volume.
     #[default]
     Volume,
-    /// Memory.
+    /// An in-memory file system.
     Tmpfs,
 }
 
-/// What has become of a container.
+/// A container's runtime state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct State {
-    /// Where it is.
+    /// The life cycle phase.
     pub phase: Phase,
-    /// Whether it is stopped where it is.
+    /// Whether the container is paused.
     pub is_paused: bool,
-    /// The keeper's name for the run under way, or else for the next.
+    /// The supervisor's ID for the current run, or else for the next.
     #[serde(with = "text")]
     pub run: ContainerId,
-    /// The number of its first process while it runs.
+    /// The host PID of the main process, while it runs.
     pub pid: u32,
-    /// How its last run ended.
+    /// The exit code of the last run.
     pub exit_code: i32,
-    /// Whether the kernel killed a process of it for want of memory.
+    /// Whether one of its processes was OOM-killed.
     pub is_out_of_memory: bool,
-    /// Why it could not be started, if so.
+    /// The error of a failed start.
     pub error: String,
     /// When its last run began.
     pub started_at: Option<Timestamp>,
     /// When its last run ended.
     pub finished_at: Option<Timestamp>,
-    /// Whether somebody asked it to end.
+    /// Whether a user stopped it.
     pub was_stopped: bool,
-    /// Whether it stays though it was to go with its end: it starts again at once.
+    /// Suppresses `--rm` during a restart.
     #[serde(skip)]
     pub(crate) is_kept: bool,
-    /// How often it ran again by itself since somebody started it.
+    /// The number of automatic restarts since the last manual start.
     pub restarts: u32,
-    /// How long it waits, or waited last, before it runs again, in milliseconds.
+    /// The current or last restart delay, in milliseconds.
     pub restart_delay: u64,
 }
 
-/// Where a container is.
+/// A container's life cycle phase.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// It never ran.
+    /// Never started.
     #[default]
     Created,
-    /// It runs.
+    /// Running or paused.
     Running,
-    /// It ended and will run again by itself.
+    /// Waiting for an automatic restart.
     Restarting,
-    /// It ended.
+    /// Exited, with no restart pending.
     Exited,
 }
 
@@ -174,12 +174,12 @@ impl MountPoint {
 }
 
 impl Container {
-    /// Whether it runs now.
+    /// Whether the container is running.
     pub fn is_running(&self) -> bool {
         self.state.phase == Phase::Running
     }
 
-    /// When it runs again by itself. What cannot be read was refused when it was made.
+    /// The restart policy. Invalid policies were rejected at creation.
     pub(crate) fn restart_rule(&self) -> RestartRule {
         let policy = &self.host.restart_policy;
         match policy.name.as_str() {
@@ -191,7 +191,7 @@ impl Container {
     }
 }
 
-/// Ids and digests as people write them.
+/// Serializes IDs and digests as strings.
 mod text {
     use std::{fmt::Display, str::FromStr};
 

@@ -1,4 +1,4 @@
-//! The handle by which everybody reaches this board's own containers.
+//! The handle to this node's standalone containers.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -25,33 +25,33 @@ use crate::{
     store::Store,
 };
 
-/// Events that a slow listener may be behind before it misses some.
+/// The number of events that a subscriber can lag behind before it misses some.
 const EVENTS: usize = 1_024;
-/// Events that are remembered for who asks later.
+/// The number of past events that are kept for new subscribers.
 const RECENT: usize = 256;
-/// Containers on one board at most, ended ones included.
+/// The maximum number of containers per node, including exited ones.
 const CONTAINERS: usize = 1_000;
-/// The folder of the records, on the data folder.
+/// The subdirectory of the data directory for container records.
 const RECORDS: &str = "containers";
 
-/// What the engine works with.
+/// The engine's dependencies.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// Runs containers.
     pub keeper: Keeper,
-    /// Has their root file systems.
+    /// Provides root file systems.
     pub images: ImageStore,
-    /// Joins them with each other, and with the world.
+    /// Provides container networking.
     pub networks: Networks,
 }
 
-/// This board's own containers. A cheap handle; clones share them.
+/// A handle to this node's standalone containers. Clones are cheap and share their state.
 #[derive(Debug, Clone)]
 pub struct Engine {
     pub(crate) inner: Arc<Inner>,
 }
 
-/// What all handles share.
+/// The state that all handles share.
 #[derive(Debug)]
 pub(crate) struct Inner {
     pub(crate) runtime: Runtime,
@@ -60,20 +60,20 @@ pub(crate) struct Inner {
     members: RwLock<BTreeMap<Id, Member>>,
     events: broadcast::Sender<Event>,
     recent: std::sync::Mutex<VecDeque<Event>>,
-    /// Fired when the supervision has something to look at.
+    /// Wakes the supervision loop.
     pub(crate) wake: Notify,
 }
 
-/// A container, and who waits for it.
+/// A container with its lock and exit notifications.
 #[derive(Debug)]
 struct Member {
     container: Arc<Container>,
-    /// Held by whoever does something with it that takes more than an instant.
+    /// Serializes long operations on the container.
     turn: Arc<Mutex<()>>,
     ended: watch::Sender<Ended>,
 }
 
-/// How often a container has ended since this daemon started, and how the last time.
+/// A container's exit count since the daemon started, and its last exit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ended {
     pub(crate) count: u64,
@@ -82,26 +82,26 @@ pub struct Ended {
     pub(crate) is_removed: bool,
 }
 
-/// What somebody wants to have a container of.
+/// A request to create a container.
 #[derive(Debug, Clone, Default)]
 pub struct Asked {
-    /// Its name; empty is one of the board's choice.
+    /// The name; generated if empty.
     pub name: String,
-    /// The image, where somebody has found out what its name means; `None` is what this board has by it.
+    /// The resolved image. With `None`, the image name is resolved in the local store.
     pub image: Option<Digest>,
-    /// What it runs.
+    /// Docker's `Config`.
     pub config: Config,
-    /// What it may have of its board.
+    /// Docker's `HostConfig`.
     pub host: HostConfig,
-    /// Its places on networks, by their names.
+    /// The endpoints, by network name.
     pub endpoints: BTreeMap<String, Endpoint>,
 }
 
 impl Engine {
-    /// Reads the records of this board's containers. [`Self::supervise`] brings them to life.
+    /// Loads the container records. Call [`Self::supervise`] to resume the containers.
     ///
     /// # Errors
-    /// If the data folder cannot be used.
+    /// If the data directory is inaccessible.
     pub fn open(options: Options) -> Result<Self, EngineError> {
         let Options { keeper, images, networks } = options;
         let layout = keeper.layout();
@@ -115,7 +115,7 @@ impl Engine {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// The networks of this board.
+    /// This node's local networks.
     pub fn networks(&self) -> &Networks {
         &self.inner.networks
     }
@@ -127,10 +127,10 @@ impl Engine {
         all
     }
 
-    /// The container of that id or name, or whose id alone begins so.
+    /// Finds a container by ID, name or unique ID prefix.
     ///
     /// # Errors
-    /// If there is none, or more than one.
+    /// If there is no match, or more than one.
     pub fn find(&self, name: &str) -> Result<Arc<Container>, EngineError> {
         let members = self.read();
         if let Some(member) = name.parse().ok().and_then(|id: Id| members.get(&id)) {
@@ -148,16 +148,16 @@ impl Engine {
         }
     }
 
-    /// The container of that id.
+    /// Gets a container by ID.
     ///
     /// # Errors
-    /// If it is gone.
+    /// If it does not exist.
     pub fn get(&self, id: Id) -> Result<Arc<Container>, EngineError> {
         let found = self.read().get(&id).map(|member| Arc::clone(&member.container));
         found.ok_or_else(|| EngineError::not_found(id))
     }
 
-    /// Who runs containers, for whoever runs more in them.
+    /// The supervisor, for running exec processes.
     pub fn keeper(&self) -> &Keeper {
         &self.inner.runtime.keeper
     }
@@ -167,13 +167,13 @@ impl Engine {
         &self.inner.runtime
     }
 
-    /// Reads what a container wrote, in all of its runs, including what was saved before a reboot.
+    /// Reads the logs of all of a container's runs, including lines saved before a reboot.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// If the log cannot be read.
     pub fn logs(&self, id: Id, query: LogQuery) -> Result<LogReader, LogError> {
         let log = self.keeper().layout().lasting_log(&id.to_string());
-        // It may not have run yet, or the board may have begun anew.
+        // The directory is missing before the first run and after a reboot.
         let folder = log.parent().unwrap_or(&log);
         let made = std::fs::create_dir_all(folder);
         made.map_err(|source| LogError::Read { path: folder.to_owned(), source })?;
@@ -185,20 +185,21 @@ impl Engine {
         )
     }
 
-    /// The last things that happened, and what happens from now on. Who falls behind misses some.
+    /// Returns the recent events and a subscription to new ones. A lagging subscriber misses
+    /// events.
     pub fn events(&self) -> (Vec<Event>, broadcast::Receiver<Event>) {
         let recent = self.inner.recent.lock().unwrap_or_else(PoisonError::into_inner);
         (recent.iter().cloned().collect(), self.inner.events.subscribe())
     }
 
-    /// Tells that something happened on this board.
+    /// Emits an event.
     pub fn tell(&self, event: Event) {
         let mut recent = self.inner.recent.lock().unwrap_or_else(PoisonError::into_inner);
         if recent.len() >= RECENT {
             recent.pop_front();
         }
         recent.push_back(event.clone());
-        // Nobody may listen.
+        // There may be no subscribers.
         drop(self.inner.events.send(event));
     }
 
@@ -214,10 +215,10 @@ impl Engine {
             .await?)
     }
 
-    /// Makes a container. It does not run yet.
+    /// Creates a container without starting it.
     ///
     /// # Errors
-    /// If what is asked for makes no sense, the image is not here, or the name is taken.
+    /// If the request is invalid, the image is missing, or the name is in use.
     pub async fn create(&self, asked: Asked) -> Result<Arc<Container>, EngineError> {
         let Asked { name, image, mut config, host, endpoints } = asked;
         let image = image.map_or_else(|| config.image.clone(), |digest| digest.to_string());
@@ -254,10 +255,10 @@ impl Engine {
         Ok(container)
     }
 
-    /// Gives a container another name.
+    /// Renames a container.
     ///
     /// # Errors
-    /// If it is none, or taken.
+    /// If the name is invalid or in use.
     pub async fn rename(&self, id: Id, name: &str) -> Result<(), EngineError> {
         let name = name.trim_start_matches('/').to_owned();
         check_name(&name)?;
@@ -273,7 +274,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Takes up a new container under its name, or one that is free.
+    /// Registers a new container under `name`, or under a generated name.
     fn enter(&self, mut container: Container, name: String) -> Result<Arc<Container>, EngineError> {
         let name = name.trim_start_matches('/');
         let mut members = self.write();
@@ -299,7 +300,7 @@ impl Engine {
         Ok(container)
     }
 
-    /// Changes what is known of a container, and writes it down.
+    /// Updates a container's record and saves it.
     pub(crate) async fn change(
         &self,
         id: Id,
@@ -316,21 +317,21 @@ impl Engine {
         Ok(container)
     }
 
-    /// Waits until nobody else does something with a container.
+    /// Acquires a container's lock.
     pub(crate) async fn turn(&self, id: Id) -> Result<OwnedMutexGuard<()>, EngineError> {
         let turn = self.read().get(&id).map(|member| Arc::clone(&member.turn));
         let turn = turn.ok_or_else(|| EngineError::not_found(id))?.lock_owned().await;
-        // It may have gone meanwhile.
+        // The container may have been removed during the wait.
         self.get(id).map(|_| turn)
     }
 
-    /// Who learns how a container ends.
+    /// Subscribes to a container's exits.
     pub(crate) fn endings(&self, id: Id) -> Result<watch::Receiver<Ended>, EngineError> {
         let ended = self.read().get(&id).map(|member| member.ended.subscribe());
         ended.ok_or_else(|| EngineError::not_found(id))
     }
 
-    /// Tells who waits how a container has ended.
+    /// Notifies waiters of an exit.
     pub(crate) fn has_ended(&self, id: Id, code: i32) {
         if let Some(member) = self.read().get(&id) {
             member.ended.send_modify(|ended| (ended.count, ended.code) = (ended.count + 1, code));
@@ -345,7 +346,7 @@ impl Engine {
         Ok(())
     }
 
-    /// What the keeper has of a run.
+    /// The supervisor's status of a run.
     pub(crate) fn status(&self, run: ContainerId) -> Option<ContainerStatus> {
         self.keeper().containers().borrow().get(&run).cloned()
     }
@@ -390,13 +391,13 @@ fn new(
     Container { id, name, created_at, image, image_id, config, host, endpoints, mounts, state }
 }
 
-/// What the board is called, which is also what a container on its network is called.
+/// The node's hostname, which containers on the host network share.
 fn board_name() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     name.trim().to_owned()
 }
 
-/// A name for a run that the keeper has never heard.
+/// Generates a unique run ID.
 pub(crate) fn draw_run() -> ContainerId {
     let half = || u128::from(getrandom::u64().unwrap_or_default());
     ContainerId::from_random(half() << 64 | half())
@@ -425,7 +426,7 @@ pub fn is_ignored_log_driver(name: &str) -> bool {
     ["awslogs", "fluentd", "gcplogs", "gelf", "journald", "splunk"].contains(&name)
 }
 
-/// Refuses what would only fail when the container starts.
+/// Rejects settings that would otherwise fail only at start.
 fn check(config: &Config, host: &HostConfig) -> Result<(), EngineError> {
     if config.command_line().is_empty() {
         return Err(EngineError::invalid("no command specified"));

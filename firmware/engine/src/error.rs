@@ -1,4 +1,4 @@
-//! Why something cannot be done with a container, in Docker's words where it has some.
+//! Engine errors. Messages match Docker's where it has an equivalent.
 
 use std::{io, path::PathBuf};
 
@@ -12,25 +12,25 @@ use crate::{
     networks::{InvalidWish, JoinError},
 };
 
-/// Why something cannot be done.
+/// A container operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
-    /// There is none by that name or id.
+    /// No container has this name or ID.
     #[error("No such container: {name}")]
     NotFound {
-        /// What was given.
+        /// The requested name or ID.
         name: String,
     },
-    /// Something else that it needs is not there.
+    /// Another required resource does not exist.
     #[error("{0}")]
     Missing(String),
-    /// Several ids begin so.
+    /// The prefix matches several IDs.
     #[error("multiple IDs found with provided prefix: {name}")]
     Ambiguous {
-        /// What was given.
+        /// The prefix.
         name: String,
     },
-    /// Another container is called so.
+    /// The name is in use.
     #[error(
         "Conflict. The container name \"/{name}\" is already in use by container \"{id}\". You have \
          to remove (or rename) that container to be able to reuse that name."
@@ -38,57 +38,57 @@ pub enum EngineError {
     NameTaken {
         /// The name.
         name: String,
-        /// Who has it.
+        /// The container that uses it.
         id: Id,
     },
-    /// The image is not here.
+    /// The image is not on this node.
     #[error("No such image: {name}")]
     NoImage {
-        /// As it was asked for.
+        /// The requested image.
         name: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: ResolveError,
     },
-    /// What was asked for makes no sense, or is not to be had here.
+    /// The request is invalid or unsupported.
     #[error("{0}")]
     Invalid(String),
-    /// It does not go together with where the container is.
+    /// The request conflicts with the container's state.
     #[error("{0}")]
     Conflict(String),
     /// Its program could not be started.
     #[error("{reason}")]
     NotStarted {
-        /// Why, in a person's words.
+        /// A user-facing explanation.
         reason: String,
     },
-    /// What the image says of itself cannot be read.
+    /// The image's configuration could not be read.
     #[error("failed to read the image")]
     Image(#[from] ConfigError),
-    /// Its root file system cannot be had.
+    /// The root file system could not be prepared.
     #[error("failed to prepare the container's root file system")]
     Rootfs(#[from] RootfsError),
-    /// Its files cannot be made.
+    /// The bundle could not be created.
     #[error("failed to create the container")]
     Files(#[source] CreateError),
-    /// The keeper did not do it.
+    /// A request to the supervisor failed.
     #[error("supervisor request failed")]
     Keeper(#[from] CallError),
-    /// A volume of it cannot be removed.
+    /// A volume could not be removed.
     #[error("failed to remove a volume of the container")]
     Volume(#[from] bramble_containers::VolumeError),
-    /// It cannot have the network that it wants.
+    /// Network setup failed.
     #[error(transparent)]
     Network(#[from] JoinError),
-    /// Its place on networks does not allow it.
+    /// The container's network configuration forbids the operation.
     #[error("{0}")]
     Forbidden(String),
     /// A record could not be read or written.
     #[error("cannot access {}", path.display())]
     File {
-        /// Which.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },

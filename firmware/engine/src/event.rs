@@ -1,4 +1,4 @@
-//! What happens on a board, as Docker's engine tells it.
+//! Node-local events in Docker's format.
 
 use std::{
     collections::BTreeMap,
@@ -7,23 +7,23 @@ use std::{
 
 use crate::container::Container;
 
-/// Something that happened on this board.
+/// An event on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// When, in nanoseconds since 1970.
+    /// Nanoseconds since the Unix epoch.
     pub at_nanoseconds: u64,
-    /// To what: `container`, `network`, `volume`.
+    /// The object type: `container`, `network` or `volume`.
     pub kind: &'static str,
-    /// What: `start`, `die`, …
+    /// The action, such as `start` or `die`.
     pub action: String,
-    /// The id of what it happened to.
+    /// The object's ID.
     pub id: String,
-    /// More about it.
+    /// Docker's `Actor.Attributes`.
     pub attributes: BTreeMap<String, String>,
 }
 
 impl Event {
-    /// What happens now.
+    /// Creates an event with the current time.
     pub fn new(
         kind: &'static str,
         action: impl Into<String>,
@@ -34,7 +34,7 @@ impl Event {
         Self { at_nanoseconds: nanoseconds(), kind, action, id, attributes }
     }
 
-    /// What happens to a container now: with its labels, its image and its name.
+    /// Creates a container event with the container's labels, image and name.
     pub fn of(container: &Container, action: impl Into<String>) -> Self {
         let mut attributes = container.config.labels.clone();
         attributes.insert("image".to_owned(), container.config.image.clone());
@@ -42,7 +42,7 @@ impl Event {
         Self::new("container", action, container.id, attributes)
     }
 
-    /// With one thing more about it.
+    /// Adds an attribute.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl ToString) -> Self {
         self.attributes.insert(name.to_owned(), value.to_string());

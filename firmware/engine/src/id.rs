@@ -1,30 +1,30 @@
-//! Ids as Docker's engine has them: 64 hex digits.
+//! Docker Engine IDs: 64 hex digits.
 
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
-/// Names something that belongs to a board alone.
+/// The ID of a node-local object.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Id([u8; 32]);
 
-/// The text is no such id.
+/// The text is not a valid ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid ID: expected 64 hex digits")]
 pub struct ParseIdError;
 
 impl Id {
-    /// An id that nobody else has.
+    /// Generates a random ID.
     pub fn draw() -> Self {
         let mut bytes = [0; 32];
         if getrandom::fill(&mut bytes).is_err() {
-            // Without randomness the kernel is not up; nothing could run.
+            // This fails only if the kernel is not initialized, and then no container can run.
             tracing::error!("failed to get random bytes from the kernel");
         }
         Self(bytes)
     }
 
-    /// Its first 12 digits, as people see it.
+    /// The first 12 digits, for display.
     pub fn short(self) -> String {
         self.to_string().chars().take(12).collect()
     }
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_reads_back_as_itself() {
+    fn an_id_round_trips() {
         let id = Id::draw();
         assert_eq!(id.to_string().len(), 64);
         assert_eq!(id.to_string().parse(), Ok(id));

@@ -1,4 +1,4 @@
-//! Looking into a container from outside.
+//! Access to a container's file system from the host.
 
 use std::path::{Path, PathBuf};
 
@@ -14,10 +14,10 @@ use crate::{
 };
 
 impl Engine {
-    /// What a container sees as `/`, with its volumes, whether it runs or not.
+    /// The root of a running or stopped container, including its volumes.
     ///
     /// # Errors
-    /// If it cannot be had.
+    /// If it cannot be mounted or opened.
     pub async fn root(&self, id: Id) -> Result<ContainerRoot, EngineError> {
         let container = self.get(id)?;
         if container.is_running()
@@ -32,7 +32,7 @@ impl Engine {
         root.map_err(|source| EngineError::File { path, source })
     }
 
-    /// What a container has of its board, as it has it when it starts.
+    /// The bind mounts and volumes that a container would have at start.
     async fn binds(&self, container: &Container, rootfs: &Path) -> Result<Vec<Bind>, EngineError> {
         let mut binds = Vec::new();
         for mount in &container.mounts {
@@ -44,7 +44,8 @@ impl Engine {
                 }
                 MountType::Volume => match self.volumes().find(&mount.source).await {
                     Some(volume) => volume.path,
-                    // Who copies something into a container that has not run yet finds it there later.
+                    // Create the volume now, so that files copied in before the first start are
+                    // kept.
                     None if !mount.options.is_empty() => {
                         let (labels, options) = (mount.volume_labels(), mount.options.clone());
                         let made = self.volumes().create(&mount.source, labels, options).await;

@@ -1,4 +1,4 @@
-//! Networks for what runs on this board and is no container of this crate's: the commands of a build.
+//! Networking for build steps, which have no container record.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ use crate::{
 };
 
 impl Engine {
-    /// Gives a run a network by its name; `host` and `none` as Docker has them.
+    /// Connects a run to the named network. `host` and `none` have Docker's meaning.
     ///
     /// # Errors
-    /// If there is none of that name, or the kernel refuses.
+    /// If the network does not exist or link setup fails.
     pub async fn lend_network(
         &self,
         run: ContainerId,

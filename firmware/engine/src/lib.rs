@@ -1,30 +1,29 @@
-//! What belongs to one board alone, as Docker's engine has it: its containers.
+//! Standalone containers, as in Docker Engine.
 //!
-//! This crate owns the containers that somebody made on this board, apart from the tasks that the
-//! cluster gives to it: what was asked for, what became of them, and when they run again. They stay
-//! until somebody removes them, over restarts of the daemon and of the board.
+//! This crate owns the containers that users create on this node, as opposed to the cluster's
+//! tasks: their configuration, state and restarts. They survive daemon restarts and reboots until
+//! they are removed.
 //!
 //! # Terms
-//! - **container** ([`Container`]): what Docker calls so: a name, a root file system, and what runs in
-//!   it, maybe many times. Its id has 64 hex digits ([`Id`]).
-//! - **run**: one time that it runs. To the keeper, which starts nothing twice, each run is a container
-//!   of its own (`bramble_containers`), owned by the board.
-//! - **record**: a container's file on the data folder.
-//! - **configuration**: the request, merged with the image's defaults (`bramble_workload`). The record
-//!   stores it, and `docker inspect` returns it.
+//! - **container** ([`Container`]): a name, a root file system and a command that can run many
+//!   times. Its ID has 64 hex digits ([`Id`]).
+//! - **run**: one execution of a container. The supervisor never restarts anything, so it sees each
+//!   run as a separate, node-owned container (`bramble_containers`).
+//! - **record**: a container's file in the data directory.
+//! - **configuration**: the request, merged with the image's defaults (`bramble_workload`). The
+//!   record stores it, and `docker inspect` returns it.
 //!
-//! # On the disk
+//! # Disk layout
 //! ```text
 //! containers/<id>.json          a record
-//! images/containers/<id>/       its root file system (`bramble_images`), as long as it is there
+//! images/containers/<id>/       its root file system (`bramble_images`), until it is removed
 //! volumes/<name>/               its volumes
 //! ```
 //!
 //! # Invariants
-//! - A run is written down before the keeper is asked to start it: a daemon that dies meanwhile leaves
-//!   none that nobody knows.
-//! - What one container needs is done in turn; different ones do not wait for each other.
-//! - Whether a container runs again is decided by `bramble_planner::restart` alone.
+//! - A run is recorded before the supervisor starts it, so a daemon crash leaves no orphan.
+//! - Operations on one container are serialized; those on different containers are concurrent.
+//! - Only `bramble_planner::restart` decides whether a container restarts.
 
 #![forbid(unsafe_code)]
 

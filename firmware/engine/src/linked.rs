@@ -1,17 +1,17 @@
-//! What a container is told of those that it has links to (`--link some-mysql:mysql`). Programs of that time
-//! look into their environment for it.
+//! The environment variables of legacy links (`--link some-mysql:mysql`), which older programs use
+//! for service discovery.
 
 use std::net::IpAddr;
 
 use crate::{container::Container, engine::Engine, networks::BRIDGE};
 
-/// Variables that say nothing to another container.
+/// Variables that are not passed to a linking container.
 const OWN: [&str; 2] = ["HOME", "PATH"];
 
 impl Engine {
     /// The variables for a container that is about to run.
     pub(crate) fn linked(&self, container: &Container) -> Vec<String> {
-        // On networks that people made, names are enough.
+        // User-defined networks provide only DNS names.
         if !["", "default", BRIDGE].contains(&container.host.network_mode.as_str()) {
             return Vec::new();
         }
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_of_the_time_of_links_finds_its_database() {
+    fn a_legacy_link_sets_environment_variables() {
         let config = json!({
             "ExposedPorts": {"33060/tcp": {}, "3306/tcp": {}},
             "Env": ["PATH=/bin", "MYSQL_ROOT_PASSWORD=a=b"],

@@ -1,4 +1,4 @@
-//! What is mounted into a container: read from the several ways in which Docker lets people say it.
+//! Parses Docker's various mount syntaxes.
 
 use std::{
     collections::BTreeMap,
@@ -15,8 +15,7 @@ use crate::{
     id::Id,
 };
 
-/// Words behind a bind's second colon that mean nothing here: labels of SELinux, and caches of Docker's
-/// desktop.
+/// Bind options without effect, such as SELinux labels and Docker Desktop's consistency modes.
 const IGNORED: [&str; 6] = ["rw", "z", "Z", "cached", "delegated", "consistent"];
 
 impl MountPoint {
@@ -42,7 +41,7 @@ pub(crate) fn read(
     host: &HostConfig,
     others: impl Fn(&str) -> Result<Vec<MountPoint>, EngineError>,
 ) -> Result<Vec<MountPoint>, EngineError> {
-    // By target: what is said most plainly wins, and an image's wish comes last.
+    // Keyed by target. Explicit mounts win, and the image's volumes have the lowest precedence.
     let mut mounts: BTreeMap<String, MountPoint> = BTreeMap::new();
     for name in &host.volumes_from {
         let (name, mode) = name.split_once(':').unwrap_or((name, ""));
@@ -73,7 +72,7 @@ pub(crate) fn read(
     Ok(mounts.into_values().collect())
 }
 
-/// `source:target[:options]`; without a source it is a volume of its own.
+/// Parses `source:target[:options]`. A target alone is an anonymous volume.
 fn bind(text: &str) -> Result<MountPoint, EngineError> {
     let parts: Vec<&str> = text.split(':').collect();
     let (source, target, mode) = match parts.as_slice() {
@@ -170,7 +169,7 @@ fn at_length(layout: &Layout, asked: &MountRequest) -> Result<MountPoint, Engine
     Ok(mount)
 }
 
-/// `rshared` and the like: what is below a path of the board comes along anyhow.
+/// Parses a propagation mode. Bind mounts are always recursive, so the `r` prefix is ignored.
 fn propagation(word: &str) -> Option<Propagation> {
     match word {
         "" | "private" | "rprivate" => Some(Propagation::Private),
@@ -241,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_for_stands_in_for_the_images_volume() {
+    fn an_explicit_mount_overrides_the_images_volume() {
         let mounts = of(json!({ "Binds": ["/home:/data:ro"] })).unwrap();
         assert_eq!((mounts.len(), mounts[0].source.as_str()), (1, "/home"));
         assert!(mounts[0].is_read_only && mounts[0].is_made);
@@ -250,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn volumes_memory_and_others_mounts_are_read() {
+    fn volumes_tmpfs_and_volumes_from_are_parsed() {
         let mounts = of(json!({
             "Binds": ["cache:/data:nocopy"],
             "Tmpfs": { "/run": "size=64m,mode=755" },
@@ -264,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_that_is_a_mount_of_something_else_says_of_what() {
+    fn volume_driver_options_are_kept() {
         let driver = json!({ "Options": { "type": "nfs", "device": ":/films" } });
         let mounts = of(json!({ "Mounts": [{
             "Type": "volume", "Source": "films", "Target": "/data",
@@ -274,14 +273,14 @@ mod tests {
     }
 
     #[test]
-    fn a_target_may_lead_back_and_never_out() {
+    fn a_target_is_normalized_and_cannot_escape_the_root() {
         assert_eq!(clean("/x/../y/").unwrap(), "/y");
         assert_eq!(clean("/../../y").unwrap(), "/y");
         assert!(clean("/x/..").is_err() && clean("../y").is_err());
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_mounts_are_rejected() {
         for host in [
             json!({ "Binds": ["/a:b"] }),
             json!({ "Binds": ["/a:/b:sideways"] }),

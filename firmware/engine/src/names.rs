@@ -1,6 +1,6 @@
-//! Names of containers: what may be one, and one for whoever gives none.
+//! Validates and generates container names.
 
-/// Bytes of a name.
+/// The maximum length of a name.
 const BYTES: usize = 255;
 
 const ADJECTIVES: [&str; 64] = [
@@ -80,7 +80,7 @@ const SURNAMES: [&str; 64] = [
     "zworykin",
 ];
 
-/// Whether a text can be a container's name: Docker's rule.
+/// Whether a container name is valid by Docker's rule.
 pub(crate) fn is_name(name: &str) -> bool {
     let is_inner = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
     (2..=BYTES).contains(&name.len())
@@ -88,7 +88,7 @@ pub(crate) fn is_name(name: &str) -> bool {
         && name.bytes().all(is_inner)
 }
 
-/// The name that a random number means. Later tries have a digit behind them.
+/// Derives a name from a random number. Retries get a numeric suffix.
 pub(crate) fn draw(random: u64, tries: u32) -> String {
     let pick = |words: &[&'static str], random: u64| {
         let index = usize::try_from(random % words.len() as u64).unwrap_or(0);
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_name_that_is_drawn_is_one() {
+    fn generated_names_are_valid() {
         for random in (0..64_u64).map(|number| number | number << 32) {
             assert!(is_name(&draw(random, 0)) && is_name(&draw(random, 1)), "{}", draw(random, 1));
         }

@@ -1,7 +1,7 @@
-//! The networks of this board alone, and what its containers have there: addresses, names, ports.
+//! Local networks, and the addresses, DNS names and ports of standalone containers.
 //!
-//! What is wanted is in a file of the data folder, which only creating and removing a network changes. What
-//! containers have is in the kernel and, for the next daemon, in the run folder.
+//! Networks are stored in one file in the data directory, which changes only on creation and
+//! removal. Endpoints live in the kernel, with a copy in the run directory for the next daemon.
 
 mod addresses;
 mod arrangement;
@@ -39,28 +39,28 @@ pub(crate) use self::{
     wishes::{InvalidWish, Wishes, places},
 };
 
-/// The folder of the links' namespaces, on the run folder.
+/// The subdirectory of the run directory for network namespaces.
 pub const LINKS: &str = "own-networks";
-/// The network that containers are on if nobody names one, and its id.
+/// The name of the default network.
 pub const BRIDGE: &str = "bridge";
-/// See [`BRIDGE`]. Every board says the same.
+/// The ID of [`BRIDGE`], which is the same on every node.
 const BRIDGE_ID: &str = "bramblebridge000000000001";
 
-/// What the networks of a board must leave room for.
+/// The addresses and ports that local networks must not conflict with.
 #[derive(Debug, Clone, Default)]
 pub struct Surroundings {
-    /// This board's node.
+    /// This node.
     pub node: NodeId,
     /// The networks and services of the cluster.
     pub map: Arc<NetworkMap>,
-    /// The subnets that the board is on by itself.
+    /// The subnets of the host's own interfaces.
     pub subnets: Vec<Subnet>,
 }
 
-/// Looks around.
+/// Returns the current cluster and host network state.
 pub type LookAround = Arc<dyn Fn() -> Surroundings + Send + Sync>;
 
-/// The networks of this board. Cheap to clone; all clones are the same.
+/// This node's local networks. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct Networks(Arc<Inner>);
 
@@ -70,28 +70,28 @@ struct Inner {
     links: ContainerLinks,
     guests: Guests,
     look_around: LookAround,
-    /// Held while a container gets what it wants, so that no other one gets the same.
+    /// Serializes the allocation of addresses and ports.
     turn: tokio::sync::Mutex<()>,
 }
 
 /// A network could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum CreateNetworkError {
-    /// Another one has the name.
+    /// The name is in use.
     #[error("network with name {name} already exists")]
     NameTaken {
-        /// What was asked for.
+        /// The requested name.
         name: String,
     },
-    /// It cannot have addresses.
+    /// Subnet allocation failed.
     #[error(transparent)]
     Subnet(#[from] SubnetError),
-    /// The disk refused.
+    /// The network could not be saved.
     #[error("failed to save network {name}")]
     Store {
         /// Its name.
         name: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
@@ -100,29 +100,29 @@ pub enum CreateNetworkError {
 /// A network could not be removed.
 #[derive(Debug, thiserror::Error)]
 pub enum RemoveNetworkError {
-    /// Containers are on it.
+    /// The network has active endpoints.
     #[error("error while removing network: network {name} has active endpoints ({users})")]
     InUse {
         /// Its name.
         name: String,
-        /// Theirs.
+        /// The names of the connected containers.
         users: String,
     },
-    /// The disk refused.
+    /// The removal could not be saved.
     #[error("failed to save the removal of the network")]
     Store(#[source] std::io::Error),
 }
 
-/// A container could not get the network that it wants.
+/// A container could not be connected to a network.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// Nobody has it.
+    /// The network does not exist.
     #[error("network {name} not found")]
     Unknown {
-        /// As it was asked for.
+        /// The requested name or ID.
         name: String,
     },
-    /// It is the home's, where the cluster gives addresses to services' containers.
+    /// It is a macvlan or ipvlan network, whose addresses the cluster assigns only to tasks.
     #[error(
         "network {name} is a macvlan or ipvlan network, which only services can use: run `docker \
          service create --network {name}`"
@@ -131,7 +131,7 @@ pub enum JoinError {
         /// Its name.
         name: String,
     },
-    /// The cluster does not let it in.
+    /// The cluster rejected the attachment.
     #[error(transparent)]
     Refused(Rejection),
     /// The cluster gave it no address.
@@ -139,22 +139,22 @@ pub enum JoinError {
     NoAddress {
         /// The container's name.
         container: String,
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// It cannot have an address.
+    /// Address allocation failed.
     #[error(transparent)]
     Address(#[from] AddressError),
-    /// It cannot have a port of the board.
+    /// A port could not be published.
     #[error("driver failed programming external connectivity on endpoint {container}")]
     Port {
         /// The container's name.
         container: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: PortError,
     },
-    /// The kernel refused.
+    /// Link setup failed.
     #[error(transparent)]
     Link(#[from] LinkError),
 }
@@ -169,7 +169,7 @@ impl fmt::Debug for Networks {
 }
 
 impl Networks {
-    /// The networks whose file is in a data folder. `run_dir` is on memory.
+    /// Loads the networks from `data_dir`. `run_dir` must be on tmpfs.
     ///
     /// # Errors
     /// If the file cannot be read.
@@ -189,7 +189,7 @@ impl Networks {
         Ok(networks)
     }
 
-    /// Takes over what an earlier daemon gave to containers; those that do not live any more lose it.
+    /// Adopts an earlier daemon's endpoints, and releases those of exited containers.
     pub(crate) async fn take_over(&self, is_live: impl Fn(ContainerId) -> bool) {
         let Inner { store, links, guests, .. } = &*self.0;
         let mut known = BTreeMap::new();
@@ -207,7 +207,7 @@ impl Networks {
         self.0.networks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// All networks, the first one first.
+    /// All networks, oldest first.
     pub fn list(&self) -> Vec<Network> {
         let mut networks: Vec<Network> = self.networks().values().cloned().collect();
         networks.sort_by_key(|network| (network.created_at, network.id));
@@ -283,13 +283,13 @@ impl Networks {
         users.collect()
     }
 
-    /// What a running container has, as long as it has a network of its own.
+    /// The endpoints of a running container that has its own network namespace.
     pub fn container(&self, run: ContainerId) -> Option<LinkedContainer> {
         self.0.links.subscribe().borrow().get(&run).cloned()
     }
 
-    /// Where a container finds its board and the ports that others publish there: at the gateway of its last
-    /// network. One that has its board's network is there already.
+    /// The address at which a container reaches the host and its published ports: the gateway of
+    /// its last network, or loopback on the host network.
     pub(crate) fn board(&self, run: ContainerId) -> IpAddr {
         let gateway = self.container(run).and_then(|container| {
             let network = container.own_networks.get(&container.places.last()?.network)?;
@@ -298,10 +298,10 @@ impl Networks {
         gateway.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
     }
 
-    /// Gives a container that starts a network of its own. It must be given back when it has ended.
+    /// Creates a starting container's network namespace. The caller must release it after the exit.
     ///
     /// # Errors
-    /// If it cannot have what it wants. Nothing is left then.
+    /// If allocation or link setup fails. Partial changes are rolled back.
     pub(crate) async fn join(&self, container: Joining) -> Result<ContainerNetwork, JoinError> {
         let joined = self.enter(&container).await;
         if joined.is_err() {
@@ -318,10 +318,10 @@ impl Networks {
         self.link(container.run, wanted).await
     }
 
-    /// Gives a container that starts nothing but its loopback.
+    /// Creates a network namespace with only a loopback interface.
     ///
     /// # Errors
-    /// If the kernel refuses.
+    /// If link setup fails.
     pub(crate) async fn isolate(&self, run: ContainerId) -> Result<ContainerNetwork, JoinError> {
         self.link(run, LinkedContainer::default()).await
     }
@@ -342,15 +342,15 @@ impl Networks {
         }
     }
 
-    /// Gives a running container what it wants by now: it was connected to a network, or disconnected.
+    /// Updates a running container's endpoints after a connect or disconnect.
     ///
     /// # Errors
-    /// If it cannot have that.
+    /// If allocation or link setup fails.
     pub(crate) async fn change(&self, container: Joining) -> Result<(), JoinError> {
         let before = self.container(container.run);
         let had = before.as_ref().and_then(|before| before.guest.clone());
         let changed = self.change_places(&container, before.as_ref()).await;
-        // Only now: nobody else may get an address that the container still had.
+        // Release addresses last, so that none is reassigned while the container still has it.
         let guest = match &changed {
             Ok(guest) => guest.clone(),
             Err(_) => had,
@@ -362,7 +362,7 @@ impl Networks {
         changed.map(drop)
     }
 
-    /// Takes back what a container had, if it had anything.
+    /// Releases a container's endpoints, if any.
     pub(crate) async fn leave(&self, run: ContainerId) {
         let cut = self.0.links.cut(run).await;
         self.0.guests.remove(run);
@@ -375,7 +375,7 @@ impl Networks {
         }
     }
 
-    /// The network that is there without anybody creating it.
+    /// Creates the default network if it is missing.
     fn ensure_bridge(&self) {
         if self.find(BRIDGE).is_some() {
             return;
@@ -404,7 +404,6 @@ impl Networks {
     }
 }
 
-/// The addresses that containers have.
 fn taken_addresses(others: &BTreeMap<&ContainerId, &LinkedContainer>) -> BTreeSet<IpAddr> {
     others.values().flat_map(|container| &container.places).map(|place| place.ip).collect()
 }

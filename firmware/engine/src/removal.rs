@@ -1,4 +1,4 @@
-//! Taking a container away, with all that was its own.
+//! Removes containers and their resources.
 
 use std::path::PathBuf;
 
@@ -14,11 +14,11 @@ use crate::{
 };
 
 impl Engine {
-    /// Removes a container. One that runs is killed if this is forced. Volumes without a name that were
-    /// made for it go too if `with_volumes` says so.
+    /// Removes a container. `is_forced` kills a running one, and `with_volumes` also removes its
+    /// anonymous volumes.
     ///
     /// # Errors
-    /// If it runs and this is not forced, or something of it cannot be removed.
+    /// If it is running without `is_forced`, or a resource cannot be removed.
     pub async fn remove(
         &self,
         id: Id,
@@ -59,7 +59,7 @@ impl Engine {
         removed
     }
 
-    /// Removes a container that does not run and whose turn the caller has.
+    /// Removes a stopped container. The caller must hold its lock.
     pub(crate) async fn take_away(&self, id: Id, with_volumes: bool) -> Result<(), EngineError> {
         let container = self.get(id)?;
         let name = id.to_string();
@@ -79,8 +79,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Removes all containers that do not run and that are meant. Returns which, and how many bytes they
-    /// had written.
+    /// Removes the stopped containers that match the filter. Returns their IDs and the bytes
+    /// reclaimed.
     pub async fn prune(&self, is_meant: impl Fn(&Container) -> bool) -> (Vec<Id>, u64) {
         let (mut gone, mut bytes) = (Vec::new(), 0);
         let ended = |it: &Container| matches!(it.state.phase, Phase::Created | Phase::Exited);

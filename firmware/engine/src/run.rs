@@ -1,4 +1,4 @@
-//! Starting a container, and ending what runs.
+//! Starts, stops and signals containers.
 
 use std::{collections::BTreeMap, io, time::Duration};
 
@@ -21,13 +21,13 @@ use crate::{
     waiting::Condition,
 };
 
-/// How long a container has to end if nobody says otherwise.
+/// The default stop grace period.
 const GRACE: Duration = Duration::from_secs(10);
-/// How long the kernel may take to end what was killed, until somebody is told that it does not.
+/// How long to wait for an exit after SIGKILL before reporting an error.
 const KILLING: Duration = Duration::from_secs(10);
-/// The signal that cannot be refused.
+/// SIGKILL.
 const KILL: i32 = 9;
-/// The exit codes of what could not be started, as shells have them.
+/// The exit codes for a failed start, following the shell convention.
 const NOT_FOUND: i32 = 127;
 const NOT_EXECUTABLE: i32 = 126;
 const NOT_STARTED: i32 = 128;
@@ -35,9 +35,9 @@ const NOT_STARTED: i32 = 128;
 /// Whether a request changed anything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {
-    /// It did.
+    /// The state changed.
     Done,
-    /// All was as it was asked for.
+    /// The container was already in the requested state.
     None,
 }
 
@@ -57,7 +57,7 @@ impl Engine {
     /// Starts a container.
     ///
     /// # Errors
-    /// If its program cannot be started; what it needs is not to be had; or it is paused.
+    /// If its program cannot be executed, a resource is unavailable, or it is paused.
     pub async fn start(&self, id: Id) -> Result<Change, EngineError> {
         let turn = self.turn(id).await?;
         let container = self.get(id)?;
@@ -80,7 +80,7 @@ impl Engine {
         started.map(|()| Change::Done)
     }
 
-    /// Runs a container whose turn the caller has.
+    /// Starts a run. The caller must hold the container's lock.
     pub(crate) async fn run(&self, id: Id) -> Result<(), EngineError> {
         let container = self.get(id)?;
         let started = self.prepare_and_start(&container).await;
@@ -94,7 +94,7 @@ impl Engine {
                 });
                 let container = container.await?;
                 self.tell(Event::of(&container, "start"));
-                // It may have ended already.
+                // The container may already have exited.
                 self.inner.wake.notify_one();
                 Ok(())
             }
@@ -141,7 +141,7 @@ impl Engine {
         self.runtime().create(workload).await?;
         self.keeper().start(run).await.map_err(|error| match error {
             CallError::Refused(Refusal::NotStarted { reason }) => {
-                // What counts is what was to be executed, and why it was not.
+                // Keep only the command and the cause.
                 let reason =
                     reason.find("exec: \"").map_or(&*reason, |at| &reason[at..]).to_owned();
                 EngineError::NotStarted { reason }
@@ -150,7 +150,7 @@ impl Engine {
         })
     }
 
-    /// Gives a container the network that was asked for.
+    /// Sets up the requested network mode.
     async fn network(&self, container: &Container) -> Result<NetworkMode, EngineError> {
         let (run, networks) = (container.state.run, self.networks());
         Ok(match container.host.network_mode.as_str() {
@@ -199,18 +199,18 @@ impl Engine {
         tokio::join!(self.runtime().remove(run), self.networks().leave(run));
     }
 
-    /// Asks a container to end by a signal, or by its own, and kills it if it does not within a time,
-    /// or its own; a negative time has no end. Returns when it has ended.
+    /// Signals a container, kills it after `seconds`, and waits for the exit. Both arguments
+    /// default to the container's settings; a negative timeout is infinite.
     ///
     /// # Errors
-    /// If it does not end even when it is killed.
+    /// If it does not exit after SIGKILL.
     pub async fn stop(
         &self,
         id: Id,
         signal: Option<i32>,
         seconds: Option<i64>,
     ) -> Result<Change, EngineError> {
-        // What is about to start, starts first.
+        // Let a start in progress finish first.
         drop(self.turn(id).await?);
         let ended = self.wait(id, Condition::NextExit)?;
         if !self.get(id)?.is_running() {
@@ -224,7 +224,7 @@ impl Engine {
         };
         match signal {
             Some(signal) => gone_is_fine(self.keeper().signal(run, signal).await)?,
-            // The keeper sees it through even if this daemon does not.
+            // The supervisor completes the stop even if this daemon exits.
             None => gone_is_fine(self.keeper().stop(run, Some(grace)).await)?,
         }
         self.thaw(&container).await?;
@@ -240,10 +240,10 @@ impl Engine {
         Ok(Change::Done)
     }
 
-    /// Sends a signal to a container's first process.
+    /// Sends a signal to a container's PID 1.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the container is not running.
     pub async fn kill(&self, id: Id, signal: i32) -> Result<(), EngineError> {
         drop(self.turn(id).await?);
         let container = self.get(id)?;
@@ -257,14 +257,14 @@ impl Engine {
         if ends {
             self.stopped_by_hand(id).await?;
         }
-        // First: on a busy board its end is told before the keeper has answered.
+        // Emit this first: on a busy node, the `die` event can precede the supervisor's response.
         self.tell(Event::of(&container, "kill").with("signal", signal));
         gone_is_fine(self.keeper().signal(container.state.run, signal).await)?;
         if ends {
             self.thaw(&container).await?;
         }
         if signal == KILL {
-            // Whoever looks next sees that it has ended. The kernel may take longer.
+            // Wait so that the next request sees the exit. A timeout is not an error.
             drop(timeout(KILLING, ended).await);
         }
         Ok(())
@@ -280,7 +280,7 @@ impl Engine {
         signal: Option<i32>,
         seconds: Option<i64>,
     ) -> Result<(), EngineError> {
-        // One that goes with its end stays for this once.
+        // Suppress `--rm` for this exit.
         let keep = |is_kept| self.change(id, move |it| it.state.is_kept = is_kept);
         keep(true).await?;
         let stopped = self.stop(id, signal, seconds).await;
@@ -291,10 +291,10 @@ impl Engine {
         Ok(())
     }
 
-    /// Stops all processes of a container where they are, or lets them go on.
+    /// Pauses or unpauses a container.
     ///
     /// # Errors
-    /// If it does not run, or does so already.
+    /// If it is not running, or is already in the requested state.
     pub async fn pause(&self, id: Id, is_paused: bool) -> Result<(), EngineError> {
         let _turn = self.turn(id).await?;
         let container = self.get(id)?;
@@ -313,10 +313,10 @@ impl Engine {
         Ok(())
     }
 
-    /// Changes what a container may use at most, and when it runs again. Zero leaves a limit as it is.
+    /// Updates a container's resource limits and restart policy. Zero leaves a limit unchanged.
     ///
     /// # Errors
-    /// If the kernel refuses.
+    /// If the settings are invalid or the kernel rejects them.
     pub async fn update(
         &self,
         id: Id,
@@ -333,7 +333,7 @@ impl Engine {
             return Err(EngineError::Conflict(reason.to_owned()));
         }
         let host = container.host.updated(asked);
-        // All of it has to make sense together, or the container would not start again.
+        // Validate the merged settings, or the next start could fail.
         let (limits, share) = (asked.limits(), host.share()?);
         if container.is_running() {
             self.keeper().limit(container.state.run, limits, share).await?;
@@ -357,7 +357,7 @@ impl Engine {
         }
     }
 
-    /// One that would run again by itself does not any more.
+    /// Cancels a pending automatic restart.
     async fn cancel_restart(&self, id: Id) -> Result<Change, EngineError> {
         if self.get(id)?.state.phase != Phase::Restarting {
             return Ok(Change::None);
@@ -372,7 +372,7 @@ impl Engine {
         Ok(Change::Done)
     }
 
-    /// What is frozen does not hear that it should end.
+    /// Unpauses a container, because frozen processes cannot handle the stop signal.
     async fn thaw(&self, container: &Container) -> Result<(), EngineError> {
         if container.state.is_paused {
             self.keeper().pause(container.state.run, false).await?;
@@ -389,8 +389,8 @@ fn gone_is_fine(result: Result<(), CallError>) -> Result<(), EngineError> {
     }
 }
 
-/// Makes the paths of the board that a container mounts, as Docker does. An appliance's root is in
-/// memory, so there they are created on the data partition.
+/// Creates missing bind mount sources, as Docker does. An appliance's root is in memory, so there
+/// they are created on the data partition.
 async fn make_folders(layout: Layout, container: &Container) -> Result<(), EngineError> {
     let binds = container.mounts.iter().filter(|it| it.kind == MountType::Bind && it.is_made);
     let paths: Vec<String> = binds.map(|mount| mount.source.clone()).collect();
@@ -410,7 +410,7 @@ async fn make_folders(layout: Layout, container: &Container) -> Result<(), Engin
     .await
 }
 
-/// The exit code of what could not be started.
+/// The exit code for a failed start.
 fn exit_code(error: &EngineError) -> i32 {
     let EngineError::NotStarted { reason } = error else { return NOT_STARTED };
     let says = |texts: &[&str]| texts.iter().any(|text| reason.contains(text));

@@ -1,4 +1,4 @@
-//! The records of containers: a file each, replaced whole.
+//! Container records: one file each, replaced atomically.
 
 use std::{
     fs, io,
@@ -13,8 +13,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::{container::Container, error::EngineError, id::Id};
 
-/// What a file holds. Fields of a container that a later version adds have a default here; one that
-/// could not do without them says another version.
+/// The file format. A new field needs either a default or a new version number.
 #[derive(Serialize, Deserialize)]
 struct Record<T> {
     version: u32,
@@ -22,10 +21,10 @@ struct Record<T> {
 }
 
 const VERSION: u32 = 1;
-/// Bytes of a record: a request is no longer, and there are a few things more.
+/// The maximum size of a record: the largest request plus some state.
 const RECORD_BYTES: u64 = 8 * 1024 * 1024;
 
-/// Where records are.
+/// The directory of records.
 #[derive(Debug, Clone)]
 pub(crate) struct Store {
     folder: PathBuf,
@@ -39,8 +38,8 @@ pub(crate) struct Writer<'a> {
 }
 
 impl Store {
-    /// Opens the folder, which is made if it is not there, and reads all records. Corrupt records are
-    /// quarantined; unreadable ones and those of a later version are left in place.
+    /// Opens or creates the directory, and reads all records. Corrupt records are quarantined;
+    /// unreadable ones and those of a later version are left in place.
     pub(crate) fn open(folder: PathBuf) -> Result<(Self, Vec<Container>), EngineError> {
         let fail = |source| EngineError::File { path: folder.clone(), source };
         bramble_durable::create_dir_all(&folder).map_err(fail)?;
@@ -67,7 +66,7 @@ impl Store {
                     }
                 },
                 Some(corruption::EXTENSION) => {}
-                // A write that was cut short.
+                // Left over from an interrupted write.
                 _ => drop(fs::remove_file(&path)),
             }
         }
@@ -132,7 +131,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_record_reads_back_as_itself_and_others_are_left_alone() {
+    async fn a_record_round_trips_and_others_are_left_alone() {
         let folder = tempfile::tempdir().unwrap();
         let (store, none) = Store::open(folder.path().to_owned()).unwrap();
         assert!(none.is_empty());

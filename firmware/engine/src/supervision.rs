@@ -1,4 +1,4 @@
-//! Sees what becomes of containers, and starts again those that want it.
+//! Tracks container exits and applies restart policies.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,15 +21,15 @@ use crate::{
     id::Id,
 };
 
-/// The exit code of what ended unseen: with its board.
+/// The exit code of a container that went down with its node.
 const UNSEEN: i32 = 255;
-/// A folder among the keeper's: a keeper that begins takes it away. So a daemon knows whether
-/// containers can still run that ran under the last one.
+/// A marker directory that the supervisor removes at startup. If it exists, the previous daemon's
+/// containers may still be running.
 const MARK: &str = "engine";
 
 impl Engine {
-    /// Keeps the records of containers right and starts again what wants it, until the returned future is
-    /// dropped. What runs, runs on.
+    /// Keeps the records current and applies restart policies until the future is dropped.
+    /// Containers keep running after that.
     pub async fn supervise(self) -> Infallible {
         let mut runs = self.keeper().containers();
         self.take_over().await;
@@ -50,7 +50,7 @@ impl Engine {
             }
             tokio::select! {
                 changed = runs.changed() => if changed.is_err() {
-                    // The keeper is gone, and this daemon soon.
+                    // The supervisor is gone, so the daemon is about to exit.
                     std::future::pending::<()>().await;
                 },
                 () = self.inner.wake.notified() => {}
@@ -65,7 +65,7 @@ impl Engine {
         }
     }
 
-    /// Tells when a container is found to work, and when it no longer does.
+    /// Emits an event when a container becomes healthy or unhealthy.
     async fn tell_health(self) -> Infallible {
         let mut checkups = self.keeper().checkups();
         let mut before: BTreeMap<ContainerId, Health> = BTreeMap::new();
@@ -85,13 +85,13 @@ impl Engine {
             }
             before = found;
             if checkups.changed().await.is_err() {
-                // The keeper is gone, and this daemon soon.
+                // The supervisor is gone, so the daemon is about to exit.
                 std::future::pending::<()>().await;
             }
         }
     }
 
-    /// Goes on where the last daemon was; or, if the board has begun anew, starts what belongs to it.
+    /// Resumes after a daemon restart, or applies the restart policies after a reboot.
     async fn take_over(&self) {
         let mark = self.keeper().layout().bundles().join(MARK);
         let is_new_board = !mark.is_dir();
@@ -116,13 +116,13 @@ impl Engine {
                     Duration::from_millis(container.state.restart_delay),
                 );
             } else if container.state.phase == Phase::Created && container.host.auto_remove {
-                // Whoever made it has lost the daemon that he spoke to, and does not come back for it.
+                // The client that created it lost its connection and will not return.
                 self.drop_left_over(container.id).await;
             }
         }
     }
 
-    /// The board has begun anew: nothing runs any more.
+    /// Recovers a container after a reboot, when nothing is running.
     async fn begin_with_board(&self, container: &Container) {
         let id = container.id;
         let ran = matches!(container.state.phase, Phase::Running | Phase::Restarting);
@@ -144,7 +144,7 @@ impl Engine {
             if !was_started || !starts_with_board(container.restart_rule(), &run, ran) {
                 return Ok(());
             }
-            // Whoever has something else in mind for it meanwhile may do that.
+            // Allow other operations on the container while waiting for its networks.
             drop(turn);
             self.networks().until_known(container.endpoints.keys()).await;
             let _turn = self.turn(id).await?;
@@ -168,7 +168,7 @@ impl Engine {
         }
     }
 
-    /// Whether the keeper knows something of a container that its record does not.
+    /// Whether a container that is recorded as running has exited.
     fn has_news(&self, container: &Container) -> bool {
         let status = self.status(container.state.run);
         container.is_running() && !status.is_some_and(|it| it.state.is_live())
@@ -214,7 +214,7 @@ impl Engine {
         }
     }
 
-    /// Notes how a run has ended, and takes away what it needed.
+    /// Records a run's exit and releases its resources.
     async fn end(
         &self,
         container: &Container,
@@ -253,7 +253,7 @@ impl Engine {
         noted.map(drop)
     }
 
-    /// Starts a container again after a while, unless something else becomes of it before.
+    /// Restarts a container after `delay`, unless its phase changes first.
     fn restart_later(&self, id: Id, delay: Duration) {
         let engine = self.clone();
         bramble_threads::spawn(async move {

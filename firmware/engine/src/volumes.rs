@@ -1,4 +1,4 @@
-//! The volumes of this board, and which of its own containers mount them.
+//! Local volumes, and the standalone containers that mount them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Engine {
-    /// The volumes of this board.
+    /// This node's volume store.
     pub fn volumes(&self) -> VolumeStore {
         VolumeStore::new(self.keeper().layout().clone())
     }
@@ -26,7 +26,7 @@ impl Engine {
         users
     }
 
-    /// The volumes that were made for a container, and that no other mounts.
+    /// A container's anonymous volumes that no other container mounts.
     pub(crate) fn own_volumes(&self, container: &Container) -> Vec<String> {
         let users = self.volume_users();
         let own = container.mounts.iter();

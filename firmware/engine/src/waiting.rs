@@ -1,4 +1,4 @@
-//! Waiting for a container to end.
+//! Waiting for a container to exit.
 
 use crate::{
     container::Phase,
@@ -7,23 +7,23 @@ use crate::{
     id::Id,
 };
 
-/// What to wait for.
+/// The condition to wait for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Condition {
-    /// That it does not run; it may not do so already.
+    /// The container is not running, which may already be true.
     #[default]
     NotRunning,
-    /// That it ends the next time.
+    /// The container's next exit.
     NextExit,
-    /// That it is gone.
+    /// The container's removal.
     Removed,
 }
 
 impl Engine {
-    /// Waits for a container. What happens from this call on counts, whenever the future is polled.
+    /// Waits for a condition. Observation starts at this call, not at the first poll.
     ///
     /// # Errors
-    /// If it is gone already.
+    /// If the container does not exist.
     pub fn wait(
         &self,
         id: Id,
@@ -44,7 +44,7 @@ impl Engine {
                 _ => ended.is_removed || ended.count > before.count,
             };
             let ended = endings.wait_for(is_it).await.map(|ended| ended.clone());
-            // Nobody tells any more: the engine is gone.
+            // The channel closes when the engine is dropped.
             ended.unwrap_or(before)
         })
     }

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use super::*;
 use crate::{LookAround, Networks, Surroundings, waiting::Condition};
 
-/// An engine without a keeper: its containers do not run.
+/// An engine without a supervisor, so its containers cannot run.
 fn engine(folder: &TempDir) -> Engine {
     let images = ImageStore::open(ImageStoreOptions::new(folder.path().join("images"))).unwrap();
     let layout = Layout::new(folder.path().join("run"), folder.path(), "/");
@@ -29,7 +29,7 @@ fn enter(engine: &Engine, first_digits: &str, name: &str) -> Id {
 }
 
 #[tokio::test]
-async fn containers_are_found_by_id_name_and_beginning() {
+async fn containers_are_found_by_id_name_and_id_prefix() {
     let folder = tempfile::tempdir().unwrap();
     let engine = engine(&folder);
     let (one, two) = (enter(&engine, "abc1", "web"), enter(&engine, "abc2", "abc"));
@@ -44,7 +44,7 @@ async fn containers_are_found_by_id_name_and_beginning() {
 }
 
 #[tokio::test]
-async fn a_name_has_one_container_and_may_go_to_another() {
+async fn names_are_unique_and_reusable_after_a_rename() {
     let folder = tempfile::tempdir().unwrap();
     let engine = engine(&folder);
     let (one, two) = (enter(&engine, "1", "web"), enter(&engine, "2", ""));
@@ -57,7 +57,7 @@ async fn a_name_has_one_container_and_may_go_to_another() {
     engine.rename(one, "/old-web").await.unwrap();
     engine.rename(two, "web").await.unwrap();
     assert!(engine.rename(two, "a b").await.is_err());
-    // The next daemon knows it, too.
+    // The names survive a daemon restart.
     drop(engine);
     let engine = self::engine(&folder);
     assert_eq!(engine.find("old-web").unwrap().id, one);
@@ -65,7 +65,7 @@ async fn a_name_has_one_container_and_may_go_to_another() {
 }
 
 #[tokio::test]
-async fn waiting_counts_from_the_question_on() {
+async fn wait_observes_exits_from_the_time_of_the_call() {
     let folder = tempfile::tempdir().unwrap();
     let engine = engine(&folder);
     let id = enter(&engine, "1", "web");

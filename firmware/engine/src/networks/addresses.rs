@@ -1,31 +1,30 @@
-//! Addresses on the networks of this board. Pure.
+//! Address allocation on local networks. Does no I/O.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
 use bramble_cluster::{Network, NetworkSpec, Subnet, SubnetSpec};
 
-/// Where new networks get their addresses from, with the bits that all share and those that each network
-/// has: Docker's own pools.
+/// Docker's default address pools: base address, pool prefix length and subnet prefix length.
 const POOLS: [([u8; 4], u8, u8); 2] = [([172, 16, 0, 0], 12, 16), ([192, 168, 0, 0], 16, 20)];
-/// The part of them that Docker leaves to others.
+/// The part of the pools that Docker does not use.
 const LEFT_OUT: ([u8; 4], u8) = ([172, 16, 0, 0], 16);
-/// How many bits of IPv6 a network has.
+/// The prefix length of an IPv6 subnet.
 const IPV6_PREFIX: u8 = 64;
 
-/// A network cannot have the addresses that it wants.
+/// A subnet could not be allocated.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SubnetError {
-    /// Somebody has them.
+    /// The subnet overlaps an existing one.
     #[error(
         "invalid pool request: Pool overlaps with other one on this address space: {subnet} and {other}"
     )]
     Taken {
-        /// What was asked for.
+        /// The requested subnet.
         subnet: Subnet,
-        /// What is there.
+        /// The existing subnet.
         other: Subnet,
     },
-    /// None is left.
+    /// The pools are exhausted.
     #[error(
         "could not find an available, non-overlapping IPv4 address pool among the defaults to \
          assign to the network: specify one with `--subnet`"
@@ -33,27 +32,27 @@ pub enum SubnetError {
     Full,
 }
 
-/// A container cannot have the address that it wants, or any.
+/// An address could not be allocated.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// It is none of the network.
+    /// The address is outside the network's subnets.
     #[error(
         "invalid endpoint settings: no configured subnet or ip-range contain the IP address {ip}"
     )]
     Outside {
-        /// What was asked for.
+        /// The requested address.
         ip: IpAddr,
     },
-    /// Another has it.
+    /// The address is in use.
     #[error("Address already in use: {ip}")]
     Taken {
-        /// What was asked for.
+        /// The requested address.
         ip: IpAddr,
     },
-    /// All are taken.
+    /// The network has no free address.
     #[error("no available IPv4 addresses on this network's address pools: {network}")]
     Full {
-        /// Its name.
+        /// The network's name.
         network: String,
     },
 }
@@ -78,14 +77,14 @@ pub(super) fn choose_subnets(
         subnets.insert(0, free.ok_or(SubnetError::Full)?);
     }
     if spec.has_ipv6 && subnets.iter().all(|subnet| subnet.is_ipv4()) {
-        // Of the addresses that everybody may draw for his own networks (RFC 4193).
+        // A unique local prefix (RFC 4193).
         let bits = (0xfd << 120) | ((u128::from(draw) << 64) & !(0xff << 120));
         subnets.push(Subnet::new(std::net::Ipv6Addr::from_bits(bits).into(), IPV6_PREFIX));
     }
     Ok(subnets)
 }
 
-/// An address for a container in one of the network's subnets: the one that it wants, or the first free one.
+/// Allocates the requested address in a subnet, or else the first free one.
 pub(super) fn choose_address(
     network: &Network,
     subnet: Subnet,
@@ -104,7 +103,7 @@ pub(super) fn choose_address(
         };
     }
     let range = asked.and_then(|asked: &SubnetSpec| asked.range).unwrap_or(subnet);
-    // The first and the last address of a subnet mean all of it.
+    // Skip the network and broadcast addresses.
     let last = subnet.address(subnet.size() - 1).filter(|_| subnet.is_ipv4());
     let is_usable = |ip: &IpAddr| *ip != subnet.first() && Some(*ip) != last;
     let all = (0..range.size()).map_while(|place| range.address(place));
@@ -123,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn networks_get_dockers_subnets_beside_those_that_are_taken() {
+    fn networks_get_free_subnets_from_dockers_pools() {
         let spec = NetworkSpec::default();
         let choose = |taken: &[Subnet]| {
             choose_subnets(&spec, taken, 7).map(|subnets| subnets[0].to_string())
@@ -145,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_get_the_first_free_address_or_the_one_that_they_want() {
+    fn containers_get_the_requested_or_first_free_address() {
         let all = subnet("172.18.0.0/29");
         let network = |range: Option<&str>| Network {
             id: NetworkId::default(),

@@ -1,4 +1,4 @@
-//! Which addresses, names and ports a container gets for what it wants.
+//! Allocates addresses, DNS names and ports for a container's request.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -16,44 +16,44 @@ use super::{
     wishes::{WantedPlace, Wishes},
 };
 
-/// A container that gets a network.
+/// A container's request to join its networks.
 #[derive(Debug, Clone)]
 pub(crate) struct Joining {
-    /// This run of it.
+    /// The run's ID.
     pub(crate) run: ContainerId,
-    /// Its id, as Docker writes it; empty if it is none of Docker's.
+    /// The Docker container ID; empty if the run has no container record.
     pub(crate) container: String,
-    /// What others call it: first its name, then the beginning of its id, and its host name.
+    /// The DNS names, in order: container name, short ID, hostname.
     pub(crate) names: Vec<String>,
-    /// What it wants.
+    /// The requested endpoints and ports.
     pub(crate) wishes: Wishes,
-    /// Who knows names for it that the board does not; nobody means the board's resolvers.
+    /// The upstream DNS servers; empty selects the host's.
     pub(crate) resolvers: Vec<IpAddr>,
 }
 
 impl Joining {
-    /// What others call it on a network.
+    /// The container's DNS names on one network.
     pub(super) fn names_on(&self, place: &WantedPlace) -> Vec<String> {
         let aliases = place.aliases.iter().filter(|alias| !self.names.contains(alias));
         self.names.iter().chain(aliases).cloned().collect()
     }
 }
 
-/// What there is to give, and who has what.
+/// The node's networks and existing allocations.
 pub(super) struct Board<'a> {
     pub(super) node: NodeId,
     pub(super) map: &'a NetworkMap,
     pub(super) networks: &'a BTreeMap<NetworkId, Network>,
     pub(super) others: &'a BTreeMap<&'a ContainerId, &'a LinkedContainer>,
-    /// What the cluster gave the container.
+    /// The container's attachments to overlay networks.
     pub(super) shared: &'a [Attachment],
 }
 
-/// A network that a container is to be on.
+/// A resolved network.
 enum Found<'a> {
-    /// One of this board alone.
+    /// A local network.
     Own(&'a Network),
-    /// One that spans the cluster.
+    /// An overlay network.
     Shared(NetworkId, &'a MappedNetwork),
 }
 
@@ -74,7 +74,7 @@ impl Found<'_> {
 }
 
 impl Board<'_> {
-    /// Gives a container what it wants. What it had `before` stays where it still wants that.
+    /// Allocates a container's endpoints, keeping those from `before` that are still requested.
     pub(super) fn arrange(
         &self,
         container: &Joining,
@@ -88,7 +88,7 @@ impl Board<'_> {
                 found.push((network, place));
             }
         }
-        // The last one leads to the world.
+        // The last network provides the default route.
         found.sort_by_key(|(network, place)| {
             let name = std::cmp::Reverse(network.name().to_owned());
             (self.has_way_out(network), place.gateway_priority, name)
@@ -147,8 +147,8 @@ impl Board<'_> {
         found.ok_or_else(|| JoinError::Unknown { name: name.to_owned() })
     }
 
-    /// The ports of the board that lead to a container. They lead to its way out: one that has none is
-    /// reached by nobody.
+    /// Allocates published ports. They forward to the endpoint with the default route, so a
+    /// container without one publishes nothing.
     fn ports(
         &self,
         container: &Joining,

@@ -1,4 +1,4 @@
-//! Networks of the cluster, for containers that are this board's own.
+//! Connects standalone containers to overlay networks.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -9,12 +9,12 @@ use tokio::sync::watch;
 use super::{JoinError, Networks, Propose, arrangement::Joining};
 
 impl Networks {
-    /// A network that spans the cluster, by its name or id.
+    /// Finds an overlay network by name or ID.
     pub fn shared(&self, name: &str) -> Option<(NetworkId, MappedNetwork)> {
         self.0.guests.known(name)
     }
 
-    /// Gives a container what it wants by now. What it had of the cluster is still its own then.
+    /// Applies a container's new endpoints. Its previous overlay addresses stay reserved.
     pub(super) async fn change_places(
         &self,
         container: &Joining,
@@ -31,7 +31,7 @@ impl Networks {
         Ok(guest)
     }
 
-    /// The addresses that the cluster gives a container, if that wants any.
+    /// Requests overlay addresses from the cluster, if the container needs any.
     pub(super) async fn ask_cluster(
         &self,
         guest: Option<Guest>,
@@ -42,7 +42,7 @@ impl Networks {
         }
     }
 
-    /// What the cluster must know of a container that wants to be on its networks.
+    /// Builds a container's request for its overlay networks.
     pub(super) async fn guest(&self, container: &Joining) -> Result<Option<Guest>, JoinError> {
         let mut places = Vec::new();
         let wanted = container.wishes.places.iter();
@@ -62,8 +62,8 @@ impl Networks {
         Ok((!guest.places.is_empty()).then_some(guest))
     }
 
-    /// Waits until all networks of a container are known: a board that has just started hears of the
-    /// cluster's after its own.
+    /// Waits until all these networks are known. After boot, overlay networks appear later than
+    /// local ones.
     pub(crate) async fn until_known<'names>(&self, names: impl Iterator<Item = &'names String>) {
         for name in names {
             if self.find(name).is_none() {
@@ -72,8 +72,8 @@ impl Networks {
         }
     }
 
-    /// Has the cluster know which of this board's containers are on its networks, and gives those what it
-    /// says. Runs as long as the board is a member, until the returned future is dropped.
+    /// Registers this node's overlay attachments with the cluster, and applies the assigned
+    /// addresses. Drop the future when the node leaves the cluster.
     pub async fn attend_cluster(
         &self,
         maps: watch::Receiver<Arc<NetworkMap>>,
@@ -107,7 +107,7 @@ impl Networks {
     }
 }
 
-/// A guest that wants its own places, and those that it had elsewhere.
+/// Adds the endpoints that `had` has on other networks to `guest`.
 fn with_places_of(guest: &Guest, had: Option<&Guest>) -> Guest {
     let mut both = guest.clone();
     let is_new = |it: &&GuestPlace| guest.places.iter().all(|place| place.network != it.network);

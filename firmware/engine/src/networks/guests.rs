@@ -1,8 +1,7 @@
-//! This board's containers on networks that span the cluster: its *guests* there. The cluster gives them
-//! their addresses.
+//! Standalone containers on overlay networks (*guests*), whose addresses the cluster assigns.
 //!
-//! The board says who is there until the cluster knows exactly that: after a lost answer, by another leader,
-//! as another daemon. Who is gone is named no longer, and its addresses are free.
+//! The node proposes changes until the cluster's list matches its own, which covers lost responses,
+//! leader changes and daemon restarts. Removing a guest frees its addresses.
 
 use std::{collections::BTreeMap, convert::Infallible, pin::Pin, sync::Arc, time::Duration};
 
@@ -18,35 +17,35 @@ use tokio::{
 
 use super::JoinError;
 
-/// How long the cluster may take to give a container its addresses. An election is over by then.
+/// The timeout for address assignment, long enough for an election.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How long a network that was created a moment ago may take to be known on all boards.
+/// How long a new network may take to propagate to all nodes.
 const LATE: Duration = Duration::from_secs(2);
-/// When to tell the cluster again what it seems not to know.
+/// The delay before a proposal is repeated.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Has the cluster agree on changes, from whichever board.
+/// Proposes commands to the cluster, from any node.
 pub type Propose = Arc<dyn Fn(Vec<Command>) -> Proposed + Send + Sync>;
-/// What became of them, or why nothing did.
+/// The outcomes of the commands, or the reason why the proposal failed.
 pub type Proposed = Pin<Box<dyn Future<Output = Result<Vec<Outcome>, String>> + Send>>;
 
-/// Those that the cluster should know.
+/// The guests that should be registered.
 type Wanted = BTreeMap<ContainerId, Guest>;
 
-/// This board's guests, and what the cluster says of them.
+/// The desired and the registered state of this node's guests.
 #[derive(Debug)]
 pub(super) struct Guests {
-    /// `None` until it is clear which containers of an earlier daemon live.
+    /// `None` until an earlier daemon's containers have been adopted.
     wanted: watch::Sender<Option<Wanted>>,
     heard: watch::Sender<Heard>,
 }
 
-/// What the cluster says.
+/// The latest state received from the cluster.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Heard {
     map: Arc<NetworkMap>,
     refused: BTreeMap<ContainerId, Rejection>,
-    /// Why the cluster did not answer last; empty if it did.
+    /// The last proposal's error; empty after a success.
     silence: String,
 }
 
@@ -55,12 +54,12 @@ impl Guests {
         Self { wanted: watch::Sender::new(None), heard: watch::Sender::default() }
     }
 
-    /// Goes on with those that an earlier daemon had.
+    /// Adopts an earlier daemon's guests.
     pub(super) fn take_over(&self, guests: Wanted) {
         self.wanted.send_modify(|wanted| wanted.get_or_insert_default().extend(guests));
     }
 
-    /// A network of the cluster, by its name or id. One that is new may take a moment to be known.
+    /// Finds an overlay network by name or ID, waiting briefly for a new one to propagate.
     pub(super) async fn network(&self, name: &str) -> Option<(NetworkId, MappedNetwork)> {
         let mut heard = self.heard.subscribe();
         let is_member = heard.borrow().map.generation != Generation::default();
@@ -70,7 +69,7 @@ impl Guests {
         self.known(name)
     }
 
-    /// The same, as it is known now.
+    /// Finds an overlay network without waiting.
     pub(super) fn known(&self, name: &str) -> Option<(NetworkId, MappedNetwork)> {
         let heard = self.heard.borrow();
         heard.network(name).map(|(id, network)| (id, network.clone()))
@@ -83,9 +82,9 @@ impl Guests {
         drop(heard.wait_for(|heard| heard.network(name).is_some()).await);
     }
 
-    /// Has the cluster know what a container wants, and waits for its addresses.
+    /// Registers a guest and waits for its addresses.
     pub(super) async fn enter(&self, guest: Guest) -> Result<Vec<Attachment>, JoinError> {
-        // Before that nobody speaks to the cluster.
+        // Nothing is proposed until the earlier daemon's guests have been adopted.
         drop(self.wanted.subscribe().wait_for(Option::is_some).await);
         let mut heard = self.heard.subscribe();
         let asked = guest.clone();
@@ -112,7 +111,7 @@ impl Guests {
         }
     }
 
-    /// What a container wants by now; the cluster hears of it soon.
+    /// Updates a guest's desired state, which is proposed in the background.
     pub(super) fn put(&self, guest: Guest) {
         let id = guest.id;
         self.heard.send_modify(|heard| drop(heard.refused.remove(&id)));
@@ -121,7 +120,7 @@ impl Guests {
         });
     }
 
-    /// A container is gone, or wants nothing of the cluster any more.
+    /// Unregisters a container that has exited or left all overlay networks.
     pub(super) fn remove(&self, id: ContainerId) {
         self.wanted.send_if_modified(|wanted| {
             wanted.as_mut().is_some_and(|wanted| wanted.remove(&id).is_some())
@@ -129,12 +128,12 @@ impl Guests {
         self.heard.send_if_modified(|heard| heard.refused.remove(&id).is_some());
     }
 
-    /// What the cluster says, and each change of that.
+    /// Subscribes to the state received from the cluster.
     pub(super) fn heard(&self) -> watch::Receiver<Heard> {
         self.heard.subscribe()
     }
 
-    /// Has the cluster know exactly those that are here.
+    /// Reconciles the cluster's list of this node's guests.
     pub(super) async fn keep(
         &self,
         node: NodeId,
@@ -157,7 +156,7 @@ impl Guests {
             }
             tokio::select! {
                 changed = maps.changed() => if changed.is_err() {
-                    // The agent is gone, and this daemon soon.
+                    // The agent has stopped, so the daemon is about to exit.
                     std::future::pending::<()>().await;
                 },
                 _ = wanted.changed() => {}
@@ -188,7 +187,7 @@ impl Heard {
         }
     }
 
-    /// What a guest has where it wants to be; `None` while nobody has decided.
+    /// A guest's attachments or rejection; `None` while the request is pending.
     fn answer(&self, wanted: &Guest) -> Option<Result<Vec<Attachment>, JoinError>> {
         if let Some(rejection) = self.refused.get(&wanted.id) {
             return Some(Err(JoinError::Refused(rejection.clone())));
@@ -208,8 +207,8 @@ impl Heard {
         known.names.keys().all(is_settled).then(|| Ok(known.places.clone()))
     }
 
-    /// What a running container should have, if the cluster gave it other addresses than it has: its board
-    /// was away for so long that others may have got them.
+    /// A running container's new endpoints, if the cluster has changed its addresses. After a long
+    /// outage of this node, the old ones may have been reassigned.
     pub(super) fn moved(&self, container: &LinkedContainer) -> Option<LinkedContainer> {
         let places = self.answer(container.guest.as_ref()?)?.ok()?;
         let mut moved = container.clone();
@@ -227,12 +226,12 @@ impl Heard {
     }
 }
 
-/// What others call a guest on each of its networks.
+/// A guest's DNS names on each network.
 fn names(guest: &Guest) -> BTreeMap<NetworkId, Vec<String>> {
     guest.places.iter().map(|place| (place.network, place.names.clone())).collect()
 }
 
-/// What the cluster must hear, so that it knows this board's guests as they are.
+/// The commands that bring the cluster's list of this node's guests up to date.
 fn news(
     node: NodeId,
     wanted: &Wanted,
@@ -240,7 +239,7 @@ fn news(
     refused: &BTreeMap<ContainerId, Rejection>,
 ) -> Vec<Command> {
     if map.generation == Generation::default() {
-        // Nothing was heard yet.
+        // No network map has arrived yet.
         return Vec::new();
     }
     let own = map.guests.iter().filter(|(_, guest)| guest.node == node);

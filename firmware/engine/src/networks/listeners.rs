@@ -1,4 +1,4 @@
-//! Programs of the board that have a port already.
+//! Detects ports that host processes have bound.
 
 use std::{
     io::ErrorKind,
@@ -8,12 +8,12 @@ use std::{
 use bramble_cluster::{PortProtocol, REGISTRY_PORT};
 use bramble_network::mesh::is_own_listener;
 
-/// Where Bramble itself listens only as long as nobody else wants to: the page for browsers, and the
-/// cluster's registry. Both have another port besides.
+/// The ports that the dashboard and the cluster registry yield to containers. Both also listen on
+/// another port.
 const LENT: [u16; 3] = [80, 443, REGISTRY_PORT];
 
-/// Whether a program of the board has a port, or the board has not the address. A port that Bramble lends
-/// is free: the firewall leads its connections to the container.
+/// Whether a host process has bound the port, or the address is not local. A port that Bramble
+/// yields counts as free, because the firewall forwards its connections to the container.
 pub(super) fn listens(protocol: PortProtocol, ip: IpAddr, port: u16) -> bool {
     let address = SocketAddr::new(ip, port);
     match protocol {
@@ -33,12 +33,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_of_ones_own_is_told_from_others() {
+    fn the_daemons_own_listeners_are_recognized() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
         let address = listener.local_addr().expect("it has an address");
         assert!(is_own_listener(address.port()));
         assert!(!is_own_listener(0), "nobody listens there");
-        // It is not one that is lent.
+        // This port is not one that the daemon yields.
         assert!(listens(PortProtocol::Tcp, address.ip(), address.port()));
     }
 }

@@ -1,5 +1,4 @@
-//! Ports of this board that lead to its containers. Pure, but for the programs that listen already: those
-//! are asked for.
+//! Allocates published ports. Does no I/O; a callback checks for host listeners.
 
 use std::{
     collections::BTreeSet,
@@ -11,41 +10,41 @@ use bramble_network::BoardPort;
 
 use super::wishes::WantedPort;
 
-/// Ports that nobody asked for by number: those that the kernel gives to programs.
+/// The range for automatically assigned ports: Linux's ephemeral range.
 const ANY: (u16, u16) = (32_768, 60_999);
 
-/// A port cannot lead to a container.
+/// A port could not be published.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PortError {
     /// A container or a service has it.
     #[error("Bind for {ip}:{port} failed: port is already allocated")]
     Taken {
-        /// At which address.
+        /// The host address.
         ip: IpAddr,
-        /// Which.
+        /// The host port.
         port: u16,
     },
-    /// A program of the board listens there.
+    /// A host process has bound it.
     #[error(
         "failed to bind host port {ip}:{port}/{protocol}: address already in use by a process on \
          this node"
     )]
     Listening {
-        /// At which address.
+        /// The host address.
         ip: IpAddr,
-        /// Which.
+        /// The host port.
         port: u16,
         /// The protocol.
         protocol: PortProtocol,
     },
 }
 
-/// Who has which ports of the board.
+/// The allocated host ports.
 #[derive(Debug, Clone, Default)]
 pub(super) struct TakenPorts(BTreeSet<(PortProtocol, u16, IpAddr)>);
 
 impl TakenPorts {
-    /// Those of other containers of the board, and of the services that reach it.
+    /// Collects the ports that other containers and services publish on this node.
     pub(super) fn new(
         containers: impl Iterator<Item = BoardPort>,
         map: &NetworkMap,
@@ -68,7 +67,7 @@ impl TakenPorts {
         Self(taken)
     }
 
-    /// Whether somebody has the port at that address, or at all.
+    /// Whether the port is allocated on this address, taking wildcard addresses into account.
     fn has(&self, protocol: PortProtocol, port: u16, ip: IpAddr) -> bool {
         let (lowest, highest) = (Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::from_bits(!0).into());
         let mut same = self.0.range((protocol, port, lowest)..=(protocol, port, highest));
@@ -78,8 +77,8 @@ impl TakenPorts {
         })
     }
 
-    /// Takes the ports that a container wants. `ips` are its addresses that they lead to: one of each
-    /// family at most. `listens` says whether a program of the board has a port.
+    /// Allocates a container's ports. `ips` are the target addresses, at most one per family.
+    /// `listens` checks whether a host process has bound a port.
     pub(super) fn take(
         &mut self,
         wanted: &[WantedPort],
@@ -89,7 +88,7 @@ impl TakenPorts {
         let mut taken = Vec::new();
         for want in wanted {
             let all = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
-            // The families that the container has an address of.
+            // Only the families in which the container has an address.
             let places: Vec<(IpAddr, IpAddr)> = want
                 .ip
                 .map_or_else(|| all.to_vec(), |ip| vec![ip])
@@ -140,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_is_had_once() {
+    fn a_port_is_allocated_only_once() {
         let (name, protocol) = (String::new(), PortProtocol::Tcp);
         let mode = PublishMode::Ingress;
         let ports = vec![PortConfig {
@@ -169,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn both_families_lead_to_a_container_that_has_both() {
+    fn a_dual_stack_container_is_published_on_both_families() {
         let ips = [CONTAINER, "fd00::2".parse().expect("an address")];
         let ports = TakenPorts::default().take(&[want(None, (80, 80))], &ips, |_, _, _| false);
         let ports = ports.expect("they are free");

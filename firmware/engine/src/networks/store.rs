@@ -1,5 +1,5 @@
-//! What must outlive the daemon: the board's networks, in one file of the data folder, and what its
-//! running containers have of them, in files of the run folder.
+//! Network state that survives a daemon restart: the local networks in the data directory, and the
+//! endpoints of running containers in the run directory.
 
 use std::{
     collections::BTreeMap,
@@ -10,7 +10,7 @@ use std::{
 use bramble_cluster::{ContainerId, Network, NetworkId};
 use bramble_network::LinkedContainer;
 
-/// Where things are.
+/// The paths of the state files.
 #[derive(Debug)]
 pub(super) struct Store {
     file: PathBuf,
@@ -22,7 +22,6 @@ impl Store {
         Self { file: data_dir.join("networks.json"), containers: run_dir.join("own-places") }
     }
 
-    /// The networks that were created.
     pub(super) fn read(&self) -> io::Result<BTreeMap<NetworkId, Network>> {
         let networks: Vec<Network> = match fs::read(&self.file) {
             Ok(text) => serde_json::from_slice(&text).or_else(|error| {
@@ -36,13 +35,13 @@ impl Store {
         Ok(networks.into_iter().map(|network| (network.id, network)).collect())
     }
 
-    /// Writes them down, all or none.
+    /// Saves the networks atomically.
     pub(super) fn write(&self, networks: &BTreeMap<NetworkId, Network>) -> io::Result<()> {
         let networks: Vec<&Network> = networks.values().collect();
         bramble_durable::write(&self.file, &serde_json::to_vec(&networks)?)
     }
 
-    /// The containers that an earlier daemon gave a network to, and what they have.
+    /// The endpoints that an earlier daemon saved.
     pub(super) fn containers(&self) -> Vec<(ContainerId, LinkedContainer)> {
         let entries = fs::read_dir(&self.containers).into_iter().flatten().flatten();
         let read = entries.filter_map(|entry| {
@@ -53,7 +52,7 @@ impl Store {
         read.collect()
     }
 
-    /// Writes down what a container has. Without it the next daemon would think that it has nothing.
+    /// Saves a container's endpoints, so that the next daemon can adopt them.
     pub(super) fn remember(&self, run: ContainerId, container: &LinkedContainer) {
         let written = fs::create_dir_all(&self.containers).and_then(|()| {
             let text = serde_json::to_vec(container)?;

@@ -1,4 +1,4 @@
-//! How a container is to be reached: Docker's words, understood.
+//! Parses Docker's network and port settings.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -9,7 +9,7 @@ use bramble_workload::{Config, HostConfig, PortBinding};
 use super::BRIDGE;
 use crate::endpoint::Endpoint;
 
-/// What a container wants of networks makes no sense.
+/// An invalid network setting.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid {what}: {text:?}")]
 pub struct InvalidWish {
@@ -17,48 +17,48 @@ pub struct InvalidWish {
     text: String,
 }
 
-/// What a container wants of networks.
+/// A container's parsed network settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Wishes {
-    /// The networks that it is to be on.
+    /// The networks to join.
     pub(super) places: Vec<WantedPlace>,
-    /// The ports of the board that are to lead to it.
+    /// The ports to publish.
     pub(super) ports: Vec<WantedPort>,
-    /// The hardware address that it wants. It has one interface, whatever its networks.
+    /// The requested MAC address. A container has one interface for all its networks.
     pub(super) hardware: Option<[u8; 6]>,
 }
 
-/// A network that a container is to be on.
+/// A requested endpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct WantedPlace {
     /// The network's name, or its id.
     pub(super) network: String,
-    /// What others call the container there, besides its name.
+    /// Additional DNS names on this network.
     pub(super) aliases: Vec<String>,
-    /// The addresses that it wants there, one of each family at most.
+    /// The requested addresses, at most one per family.
     pub(super) ips: Vec<IpAddr>,
     /// Additional link-local addresses.
     pub(super) link_local_ips: Vec<IpAddr>,
-    /// What it calls others: a name of its own, and theirs.
+    /// Links, as pairs of alias and container name.
     pub(super) links: Vec<(String, String)>,
-    /// Of several networks, the way out leads by the one with the highest.
+    /// The network with the highest priority provides the default route.
     pub(super) gateway_priority: i64,
 }
 
-/// A port of the board that is to lead to a container.
+/// A port to publish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct WantedPort {
     /// The container's port.
     pub(super) target: u16,
     /// The protocol.
     pub(super) protocol: PortProtocol,
-    /// At which of the board's addresses; `None` is all.
+    /// The host address; `None` means all.
     pub(super) ip: Option<IpAddr>,
-    /// The first and the last of the ports that will do; 0 is any.
+    /// The inclusive range of acceptable host ports; 0 means any.
     pub(super) ports: (u16, u16),
 }
 
-/// The places of a new container: those that it names, and the network that its mode says.
+/// A new container's endpoints: the explicit ones, and the one that its network mode implies.
 pub(crate) fn places(
     host: &HostConfig,
     mut endpoints: BTreeMap<String, Endpoint>,
@@ -77,10 +77,10 @@ pub(crate) fn places(
 }
 
 impl Wishes {
-    /// Reads what was asked for.
+    /// Parses the settings.
     ///
     /// # Errors
-    /// If a part of it makes no sense.
+    /// If one of them is invalid.
     pub(crate) fn read(
         config: &Config,
         host: &HostConfig,
@@ -90,7 +90,7 @@ impl Wishes {
         let mut ports = Vec::new();
         for (port, bindings) in &host.port_bindings {
             let (target, protocol) = target(port)?;
-            // One that says nothing is any port of the board.
+            // An empty list means any host port.
             let any = [PortBinding::default()];
             for binding in if bindings.is_empty() { &any[..] } else { bindings } {
                 ports.push(WantedPort { target, protocol, ..bound(binding)? });
@@ -151,7 +151,7 @@ fn hardware_address(text: &str) -> Result<[u8; 6], InvalidWish> {
     let bytes = text.split([':', '-']).map(|byte| u8::from_str_radix(byte, 16).ok());
     let bytes: Option<Vec<u8>> = bytes.collect();
     let bytes = bytes.and_then(|bytes| <[u8; 6]>::try_from(bytes).ok());
-    // The lowest bit of the first byte means many.
+    // The lowest bit of the first byte marks a multicast address.
     bytes.filter(|bytes| bytes[0] & 1 == 0).ok_or_else(|| invalid("MAC address", text))
 }
 
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hardware_address_has_six_bytes_and_is_ones_own() {
+    fn a_mac_address_has_six_bytes_and_is_unicast() {
         assert_eq!(hardware_address("02:42:ac:11:00:99"), Ok([2, 0x42, 0xac, 0x11, 0, 0x99]));
         for wrong in ["", "02:42:ac:11:00", "01:42:ac:11:00:99", "02:42:ac:11:00:9g"] {
             assert!(hardware_address(wrong).is_err(), "{wrong}");

@@ -20,7 +20,7 @@ fn guest(number: u128) -> Guest {
     Guest { id: run(number), node: ME, places: vec![place], ..Guest::default() }
 }
 
-/// What a cluster with a network says of these guests, the last bytes of their addresses beside them.
+/// A map with one network and these guests, each with the last octet of its address.
 fn map(guests: &[(u128, u8)]) -> NetworkMap {
     let network = MappedNetwork {
         name: "shop".to_owned(),
@@ -45,7 +45,7 @@ fn map(guests: &[(u128, u8)]) -> NetworkMap {
 }
 
 #[test]
-fn the_cluster_hears_of_who_is_new_and_who_is_gone_and_of_nothing_else() {
+fn only_added_and_removed_guests_are_proposed() {
     let wanted: Wanted = [(run(1), guest(1)), (run(2), guest(2))].into();
     let mut map = map(&[(2, 5), (3, 6), (4, 7)]);
     map.guests.get_mut(&run(4)).expect("a guest").node = NodeId::from_random(9);
@@ -59,7 +59,7 @@ fn the_cluster_hears_of_who_is_new_and_who_is_gone_and_of_nothing_else() {
 }
 
 #[test]
-fn a_container_whose_address_went_to_another_while_its_board_was_away_gets_the_new_one() {
+fn a_container_adopts_an_address_reassigned_during_an_outage() {
     let place = |last: u8| Attachment {
         network: SHOP,
         ip: [10, 0, 1, last].into(),
@@ -77,7 +77,7 @@ fn a_container_whose_address_went_to_another_while_its_board_was_away_gets_the_n
     assert_eq!(heard(9).moved(&linked).map(|it| it.places), Some(vec![place(9)]));
 }
 
-/// A cluster that takes up guests at once, or refuses them.
+/// A stub cluster that accepts or rejects guests immediately.
 async fn with_cluster(guests: &Arc<Guests>, refuses: bool) -> tokio::task::JoinHandle<Infallible> {
     let (sender, maps) = watch::channel(Arc::new(map(&[])));
     let sender = Arc::new(Mutex::new(sender));
@@ -104,7 +104,7 @@ async fn with_cluster(guests: &Arc<Guests>, refuses: bool) -> tokio::task::JoinH
 }
 
 #[tokio::test]
-async fn a_container_gets_its_addresses_from_the_cluster_or_hears_why_not() {
+async fn a_container_gets_its_addresses_or_the_rejection() {
     let guests = Arc::new(Guests::new());
     guests.take_over(Wanted::new());
     let cluster = with_cluster(&guests, false).await;
