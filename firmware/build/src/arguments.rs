@@ -1,10 +1,10 @@
-//! Build arguments: `--build-arg` and `ARG`, and who sees which.
+//! Build arguments (`--build-arg` and `ARG`) and their scopes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::Platform;
 
-/// What everybody may give without an `ARG`, and what leaves no trace in the image.
+/// The proxy arguments, which need no `ARG` and are left out of the image history.
 const PREDEFINED: [&str; 10] = [
     "ALL_PROXY",
     "FTP_PROXY",
@@ -18,19 +18,19 @@ const PREDEFINED: [&str; 10] = [
     "no_proxy",
 ];
 
-/// Values by their names; `None` is a name without one.
+/// Values by name; `None` is an argument without a value.
 type Values = BTreeMap<String, Option<String>>;
 
 /// The arguments of a build, as one of its stages sees them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Arguments {
-    /// What the client gives.
+    /// The client's `--build-arg` values.
     given: Values,
-    /// What is known before the first stage, the platform among it.
+    /// The arguments declared before the first stage, and the automatic platform arguments.
     global: Values,
-    /// What this stage has asked for.
+    /// The arguments that this stage has declared.
     stage: Values,
-    /// What any `ARG` has asked for.
+    /// The names that any `ARG` has declared.
     used: BTreeSet<String>,
 }
 
@@ -59,7 +59,7 @@ impl Arguments {
         Self { given, global, ..Self::default() }
     }
 
-    /// A stage begins, which has asked for nothing yet.
+    /// Clears the stage scope.
     pub(crate) fn begin_stage(&mut self) {
         self.stage.clear();
     }
@@ -77,25 +77,25 @@ impl Arguments {
         self.stage.insert(name, value);
     }
 
-    /// What an argument means to a `FROM`.
+    /// An argument's value in a `FROM` instruction.
     pub(crate) fn global_value(&self, name: &str) -> Option<String> {
         let is_known = self.global.contains_key(name) || PREDEFINED.contains(&name);
         is_known.then(|| self.value(name, &self.global)).flatten()
     }
 
-    /// What the stage sees.
+    /// The arguments in the current stage's scope.
     pub(crate) fn visible(&self) -> BTreeMap<String, String> {
         let names = self.stage.keys().map(String::as_str).chain(PREDEFINED);
         let value = |name: &str| Some((name.to_owned(), self.value(name, &self.stage)?));
         names.filter_map(value).collect()
     }
 
-    /// Whether an argument belongs to what a command is: it was asked for.
+    /// Whether an argument is recorded with a command. Predefined ones are only if declared.
     pub(crate) fn is_part_of_command(&self, name: &str) -> bool {
         self.stage.contains_key(name) || !PREDEFINED.contains(&name)
     }
 
-    /// What was given and nobody asked for.
+    /// The client's arguments that no `ARG` has declared.
     pub(crate) fn unused(&self) -> Vec<&str> {
         let names = self.given.keys().map(String::as_str);
         names.filter(|name| !self.used.contains(*name) && !PREDEFINED.contains(name)).collect()
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_gets_what_was_given_or_else_the_default() {
+    fn a_declared_argument_has_the_given_value_or_its_default() {
         let given = [("A", some("given")), ("NOBODY", some("1")), ("HTTP_PROXY", some("p"))];
         let given = given.map(|(name, value)| (name.to_owned(), value)).into();
         let mut arguments = Arguments::new(given, &linux("arm64"), &linux("arm64"), "");

@@ -1,4 +1,4 @@
-//! The builder: takes a context, carries out its Dockerfile, and lists the image.
+//! The builder: unpacks a build context, executes its Dockerfile and registers the image.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,21 +35,21 @@ use crate::{
     substitution::Substitution,
 };
 
-/// An image of nothing.
+/// The empty base image.
 const SCRATCH: &str = "scratch";
-/// What may stand alone for a platform.
+/// The OS and architecture names that are valid as a platform on their own.
 const SYSTEMS: [&str; 4] = ["linux", "windows", "darwin", "freebsd"];
 const ARCHITECTURES: [&str; 10] =
     ["amd64", "x86_64", "arm64", "aarch64", "arm", "386", "ppc64le", "riscv64", "s390x", "loong64"];
 
-/// Builds images on this board. Cheap to clone.
+/// Builds images on this node. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Builder {
     images: ImageStore,
     engine: Engine,
 }
 
-/// A build that can begin.
+/// A build that is ready to run.
 #[derive(Debug)]
 pub struct Build {
     builder: Builder,
@@ -65,7 +65,7 @@ impl Builder {
         Self { images: engine.runtime().images.clone(), engine }
     }
 
-    /// Removes what the builds of an earlier daemon left.
+    /// Removes the leftovers of an earlier daemon's builds.
     pub async fn clean(&self) {
         let runtime = self.engine.runtime();
         for container in runtime.keeper.list().iter().filter(|it| it.owner == Owner::Build) {
@@ -77,10 +77,10 @@ impl Builder {
         runtime.remove_rootfs(names).await;
     }
 
-    /// Takes a context, an archive of files, and reads its Dockerfile.
+    /// Unpacks a build context archive and parses its Dockerfile.
     ///
     /// # Errors
-    /// If there is something wrong with what the client sent.
+    /// If the context or the Dockerfile is invalid.
     pub async fn prepare(
         &self,
         request: BuildRequest,
@@ -118,16 +118,15 @@ impl Builder {
 }
 
 impl Build {
-    /// Builds the image, and lists it by its names. Tells what happens meanwhile. `find` brings the images
-    /// here that it stands on.
+    /// Builds and tags the image, streaming progress to `output`. `find` fetches base images.
     ///
     /// # Errors
-    /// If a step fails, or the client goes away.
+    /// If a step fails or the client disconnects.
     pub async fn run(self, find: FindImage, output: Output) -> Result<StoredImage, BuildError> {
         let Self { builder, request, bench, context, file } = self;
         let mut others = Vec::new();
         for name in &request.cache_from {
-            // One that is not here helps nobody, and is no mistake: the first build has none.
+            // A missing cache image is not an error: the first build has none.
             if let Ok(image) = builder.images.resolve(name)
                 && let Ok(draft) = bench.open(image.digest).await
             {
@@ -151,7 +150,7 @@ impl Build {
             request,
         };
         let built = building.build(&file).await;
-        // What was done need not be done again, also if a later step failed.
+        // Cache the finished steps, even if a later one failed.
         let made = std::mem::take(&mut *building.made());
         let kept = bench.keep(made).await;
         let listed = match (built, kept) {
@@ -166,7 +165,7 @@ impl Build {
     }
 }
 
-/// Lists what was built. What is the same as an image that is here is that image.
+/// Registers the result, reusing an existing image with the same ID.
 async fn list(
     images: &ImageStore,
     bench: &Arc<Workbench>,
@@ -298,7 +297,7 @@ impl Building {
         Ok((build.draft, build.arguments))
     }
 
-    /// What a stage goes on with: an earlier stage, nothing, or an image.
+    /// Resolves a stage's base: an earlier stage, `scratch` or an image.
     async fn base(&self, name: &str, platform: &Platform) -> Result<Draft, BuildError> {
         if name == SCRATCH {
             return Ok(Draft::scratch(platform));
@@ -325,7 +324,7 @@ async fn remote_context(
     request: &mut BuildRequest,
 ) -> Result<PathBuf, BuildError> {
     let remote = &request.remote;
-    // Here it cannot be a folder that is called so.
+    // A remote context cannot be a local directory named `github.com`.
     if is_repository(remote) || remote.starts_with("github.com/") {
         let (folder, name) = repository::fetch(bench, remote).await?;
         return Ok(folder.join(name));
@@ -344,8 +343,8 @@ async fn remote_context(
     }
 }
 
-/// Reads the Dockerfile of a context, and takes away from the files what `.dockerignore` says. Only
-/// that file and the Dockerfile can be there against its will: the client needs them to be. Blocks.
+/// Reads a context's Dockerfile. Removes it and `.dockerignore` from the context if they are
+/// ignored: they are the only ignored files that the client has to send. Blocks.
 fn read_dockerfile(context: &std::path::Path, path: &str) -> Result<Dockerfile, BuildError> {
     let path = if path.is_empty() { "Dockerfile" } else { path };
     let origin = Origin::open(context, true).map_err(BuildError::Copy)?;
@@ -367,7 +366,7 @@ fn read_dockerfile(context: &std::path::Path, path: &str) -> Result<Dockerfile, 
     Ok(file)
 }
 
-/// The step that a client's labels are. They are not to be read as a Dockerfile's texts.
+/// A `LABEL` step for the client's labels, quoted to prevent variable expansion.
 fn labels(labels: &BTreeMap<String, String>, escape: char) -> Step {
     let literal = |text: &String| format!("'{}'", text.replace('\'', &format!("'{escape}''")));
     let pairs = labels.iter().map(|(name, value)| (literal(name), literal(value)));
@@ -376,10 +375,10 @@ fn labels(labels: &BTreeMap<String, String>, escape: char) -> Step {
     Step { text: format!("LABEL{text}"), instruction }
 }
 
-/// Reads `linux/arm64` or `linux/arm64/v8`; one of both alone will do.
+/// Parses `linux/arm64`, `linux/arm64/v8`, or an OS or architecture alone.
 ///
 /// # Errors
-/// If it is something else.
+/// If the platform is invalid.
 pub fn parse_platform(text: &str) -> Result<Platform, BuildError> {
     let own = native_platform();
     let mut parts = text.split('/');
@@ -390,7 +389,7 @@ pub fn parse_platform(text: &str) -> Result<Platform, BuildError> {
         (os, None) if SYSTEMS.contains(&os) => (os, own.architecture.as_str()),
         (architecture, None) if ARCHITECTURES.contains(&architecture) => ("linux", architecture),
         _ => {
-            // Docker's words, and an example.
+            // Docker's message, followed by an example.
             let reason = "unknown operating system or architecture: invalid argument";
             return Err(BuildError::NoImage(format!(
                 "\"{text}\": {reason}: expected a platform such as linux/arm64"

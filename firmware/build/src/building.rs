@@ -1,4 +1,4 @@
-//! A build that is under way: what all of its stages share.
+//! The state that all stages of a running build share.
 
 use std::{
     collections::BTreeMap,
@@ -18,24 +18,24 @@ use crate::{
     request::BuildRequest,
 };
 
-/// Brings an image here by its name, anew if that is wished, and says which it is.
+/// Fetches an image by name and returns its digest. The flag forces a pull.
 pub type FindImage =
     Arc<dyn Fn(String, bool, Output) -> BoxFuture<'static, Result<Digest, String>> + Send + Sync>;
 
-/// A build that is under way.
+/// A running build.
 pub(crate) struct Building {
     pub(crate) bench: Arc<Workbench>,
     pub(crate) request: BuildRequest,
     pub(crate) engine: Engine,
     pub(crate) output: Output,
-    /// Images whose steps may be taken as they are.
+    /// The `--cache-from` images.
     pub(crate) others: Vec<Draft>,
     pub(crate) find: FindImage,
     pub(crate) context: PathBuf,
     /// The stages up to and including the target.
     pub(crate) stages: Vec<Stage>,
     pub(crate) progress: Mutex<Progress>,
-    /// What steps have made.
+    /// The results of finished steps, by cache key.
     pub(crate) made: Mutex<Vec<(Digest, Draft)>>,
 }
 
@@ -60,7 +60,7 @@ impl Building {
         self.made.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes what a step has made.
+    /// Records a step's result.
     pub(crate) fn note(&self, step: Digest, draft: &Draft) {
         self.made().push((step, draft.clone()));
     }
@@ -71,7 +71,7 @@ impl Building {
         Ok(self.bench.open(digest).await?)
     }
 
-    /// What an earlier stage has become, by its name, or by its number where that is meant.
+    /// The result of an earlier stage, by name or, with `has_numbers`, by index.
     pub(crate) fn stage(&self, name: &str, has_numbers: bool) -> Result<Option<Draft>, BuildError> {
         let progress = self.progress();
         let Some(index) = position(&self.stages[..progress.current], name, has_numbers) else {
@@ -80,8 +80,8 @@ impl Building {
         progress.built.get(&index).cloned().map(Some).ok_or(BuildError::SkippedStage(index))
     }
 
-    /// The folder that files come from: the context, or an image that is mounted for that. Its name
-    /// goes to `names`.
+    /// The source directory for `--from`: the build context, or a mounted stage or image. `names`
+    /// receives root file systems to unmount.
     pub(crate) async fn source(
         &self,
         from: &str,
@@ -100,7 +100,7 @@ impl Building {
         Ok(rootfs)
     }
 
-    /// Whether commands of a draft run here.
+    /// Checks that this node can run the draft's binaries.
     pub(crate) fn check_platform(&self, draft: &Draft) -> Result<(), BuildError> {
         let (image, board) = (platform_of(draft)?, native_platform());
         let is_older = image.architecture == "arm" && board.architecture == "arm64";
@@ -121,12 +121,12 @@ pub(crate) fn shown(platform: &Platform) -> String {
     format!("{}/{}", platform.os, platform.architecture)
 }
 
-/// What people see of an id.
+/// The short image ID, for display.
 pub(crate) fn short(draft: &Draft) -> String {
     draft.image().hex()[..12].to_owned()
 }
 
-/// A new id of a container.
+/// Generates a container ID.
 pub(crate) fn draw() -> Result<ContainerId, BuildError> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes)
@@ -134,7 +134,7 @@ pub(crate) fn draw() -> Result<ContainerId, BuildError> {
     Ok(ContainerId::from_random(u128::from_le_bytes(bytes)))
 }
 
-/// What a build's root file system is called in the store. Others there are not this crate's.
+/// The name of a build's root file system in the store. The prefix marks it as this crate's.
 pub(crate) fn rootfs_name(id: ContainerId) -> String {
     format!("{BUILD_ROOTFS}{id}")
 }

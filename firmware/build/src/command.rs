@@ -1,4 +1,4 @@
-//! Commands of a build: each in a container of its own, whose root is the draft.
+//! Runs each `RUN` instruction in its own container, on the draft's root file system.
 
 use std::{io, path::PathBuf};
 
@@ -23,35 +23,35 @@ pub(crate) struct Command {
     pub(crate) surroundings: Surroundings,
 }
 
-/// What a client says of all commands of a build.
+/// The client's settings for all `RUN` containers of a build.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Surroundings {
-    /// What each may use.
+    /// The resource limits of each container.
     pub resources: ResourceLimits,
     /// Bytes of `/dev/shm`; 0 is 64 MiB.
     pub shared_memory_bytes: u64,
     /// Lines for `/etc/hosts`, `address name…`.
     pub hosts: Vec<String>,
-    /// Limits of processes.
+    /// The process resource limits.
     pub ulimits: Vec<Ulimit>,
 }
 
 /// A command could not be run.
 #[derive(Debug, thiserror::Error)]
 pub enum RunCommandError {
-    /// The client went away.
+    /// The client disconnected.
     #[error(transparent)]
     Gone(#[from] Gone),
-    /// Its container could not be made.
+    /// The container could not be created.
     #[error(transparent)]
     Create(#[from] PrepareError),
-    /// Its network could not be made.
+    /// Network setup failed.
     #[error(transparent)]
     Network(#[from] EngineError),
-    /// The keeper did not do it.
+    /// A request to the supervisor failed.
     #[error(transparent)]
     Keeper(#[from] CallError),
-    /// What it says could not be read.
+    /// The output could not be read.
     #[error("failed to read the command's output")]
     Output(#[source] io::Error),
     /// It could not be started.
@@ -105,7 +105,7 @@ async fn follow(
     }
 }
 
-/// Tells what a container writes, until it ends.
+/// Forwards a container's output until it exits.
 async fn pass_on(attachment: &mut Attachment, output: &Output) -> Result<(), RunCommandError> {
     let (mut said, mut complained) = (Vec::new(), Vec::new());
     while let Some(attached) = attachment.next().await.map_err(RunCommandError::Output)? {
@@ -113,7 +113,7 @@ async fn pass_on(attachment: &mut Attachment, output: &Output) -> Result<(), Run
         let is_complaint = stream == LogStream::Error;
         let rest = if is_complaint { &mut complained } else { &mut said };
         rest.extend_from_slice(&bytes);
-        // A character may come in two parts.
+        // A UTF-8 sequence may be split across chunks.
         let end = match std::str::from_utf8(rest) {
             Err(error) if error.error_len().is_none() => error.valid_up_to(),
             _ => rest.len(),
@@ -121,7 +121,7 @@ async fn pass_on(attachment: &mut Attachment, output: &Output) -> Result<(), Run
         let text = String::from_utf8_lossy(&rest[..end]).into_owned();
         rest.drain(..end);
         if !text.is_empty() {
-            // Red, as Docker's builder has it.
+            // Show stderr in red, as Docker's builder does.
             let text = if is_complaint { format!("\x1b[91m{text}\x1b[0m") } else { text };
             output.say(text).await?;
         }

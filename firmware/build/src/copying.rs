@@ -25,23 +25,23 @@ use crate::{
     },
 };
 
-/// Folders in folders that are copied.
+/// The maximum directory depth.
 const DEPTH: usize = 256;
-/// What folders have that nothing else gives a mode.
+/// The mode of implicitly created directories.
 const FOLDER_MODE: Mode = Mode::from_raw_mode(0o755);
-/// Bytes of a list of attributes, and of one: what the kernel gives at most.
+/// The kernel's size limit for an xattr list and for one value.
 const ATTRIBUTE_BYTES: usize = 64 << 10;
 
-/// Copies files to one place.
+/// Copies files into one root file system.
 pub(crate) struct Copier<'a> {
     /// Where the root file system is mounted.
     rootfs: &'a Path,
     root: OwnedFd,
-    /// Whose the copies are; `None` leaves them whose they are.
+    /// The UID and GID of the copies; `None` preserves ownership.
     pub(crate) owner: Option<(u32, u32)>,
     /// A valid `--chmod` value; empty keeps each file's mode.
     pub(crate) mode: &'a str,
-    /// Files with several names, by device and number, and the first copy's folder and name.
+    /// Maps the device and inode of a hard-linked file to the directory and name of its first copy.
     links: BTreeMap<(u64, u64), (PathBuf, Vec<u8>)>,
 }
 
@@ -52,8 +52,9 @@ impl<'a> Copier<'a> {
         Ok(Self { rootfs, root, owner: None, mode: "", links: BTreeMap::new() })
     }
 
-    /// Copies what was selected. A folder's content goes into the destination; a file goes there,
-    /// too, if that is a folder or its name ends with a slash, and else takes its name. Blocks.
+    /// Copies a selection. A directory's content goes into the destination. So does a file if the
+    /// destination is a directory or ends with a slash; otherwise it is the file's new path.
+    /// Blocks.
     pub(crate) fn copy(
         &mut self,
         origin: &Origin,
@@ -103,12 +104,12 @@ impl<'a> Copier<'a> {
         Ok(innermost)
     }
 
-    /// The folder and the name that a file gets.
+    /// The destination directory and name of a file.
     fn place(&self, destination: &str, name: &str) -> io::Result<(OwnedFd, String)> {
         if destination.ends_with('/') || self.is_folder(destination) {
             return Ok((self.folder(destination, self.owner)?, name.to_owned()));
         }
-        // Through a link to a file, that file is meant.
+        // Follow a symbolic link to an existing file.
         let existing = open_in(&self.root, destination, OFlags::PATH);
         let target = existing.ok().map(|file| path_in(self.rootfs, &file)).transpose()?;
         let target = target.and_then(|path| path.into_os_string().into_string().ok());
@@ -121,7 +122,7 @@ impl<'a> Copier<'a> {
         open_in(&self.root, path, OFlags::PATH | OFlags::DIRECTORY).is_ok()
     }
 
-    /// Opens a folder. What is missing of its path is made, and given to `owner`.
+    /// Opens a directory, creating missing components with `owner`.
     pub(crate) fn folder(&self, path: &str, owner: Option<(u32, u32)>) -> io::Result<OwnedFd> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY;
         let mut folder = open_in(&self.root, "", flags)?;
@@ -173,7 +174,7 @@ impl<'a> Copier<'a> {
         if kind_of == FileType::Directory {
             let source = open_directory(from, name)?;
             let copy = match open_directory(to, name) {
-                // Folders become one; anything else makes way.
+                // Directories are merged; any other file type is replaced.
                 Ok(copy) => copy,
                 Err(_) => {
                     self.remove(to, name, depth)?;
@@ -200,7 +201,7 @@ impl<'a> Copier<'a> {
                 return self.write(content, &stat, to, name);
             }
             FileType::Symlink => symlinkat(readlinkat(from, name, Vec::new())?, to, name)?,
-            // A socket means nothing without who listens.
+            // A socket is useless without its listener.
             FileType::Socket | FileType::Unknown => return Ok(()),
             kind => {
                 mknodat(to, name, kind, Mode::from_raw_mode(stat.st_mode & 0o7777), stat.st_rdev)?
@@ -212,7 +213,7 @@ impl<'a> Copier<'a> {
         Ok(utimensat(to, name, &times(&stat), AtFlags::SYMLINK_NOFOLLOW)?)
     }
 
-    /// Writes a file anew.
+    /// Copies a regular file to a new inode.
     fn write(&self, mut from: File, stat: &Stat, to: &OwnedFd, name: &[u8]) -> io::Result<()> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let mut copy = File::from(openat(to, name, flags, Mode::RUSR | Mode::WUSR)?);
@@ -220,7 +221,7 @@ impl<'a> Copier<'a> {
         self.finish(&from, &copy, stat)
     }
 
-    /// Gives a copy its owner, mode, attributes and time, in this order: each takes from those after.
+    /// Sets owner, mode, xattrs and times in that order, because each can reset the later ones.
     fn finish(&self, from: impl AsFd, copy: impl AsFd, stat: &Stat) -> io::Result<()> {
         let (user, group) = self.owner.unwrap_or((stat.st_uid, stat.st_gid));
         fchown(&copy, Some(Uid::from_raw(user)), Some(Gid::from_raw(group)))?;
@@ -231,7 +232,7 @@ impl<'a> Copier<'a> {
         Ok(futimens(copy, &times(stat))?)
     }
 
-    /// Takes away what is in the place of something new.
+    /// Removes an existing entry recursively, so that it can be replaced.
     fn remove(&self, parent: &OwnedFd, name: &[u8], depth: usize) -> io::Result<()> {
         if matches!(name, b"" | b"." | b"..") {
             return Err(Errno::INVAL.into());
@@ -254,15 +255,15 @@ impl<'a> Copier<'a> {
     }
 }
 
-/// A destination as Docker reads it: `..` takes back the name before it, whatever that is, and never leads
-/// out. What ends with a slash, `.` or `..` is a folder, and ends with a slash here.
+/// Normalizes a destination as Docker does: `..` is resolved lexically and stops at the root. A
+/// path that ends with `/`, `.` or `..` is a directory and gets a trailing slash.
 fn plain(destination: &str) -> String {
     let path = normalize(destination);
     let is_folder = matches!(destination.rsplit('/').next(), Some("" | "." | ".."));
     if is_folder && path != "/" { path + "/" } else { path }
 }
 
-/// Copies what programs may do (`setcap`) and what users noted.
+/// Copies file capabilities and user xattrs.
 fn copy_attributes(from: impl AsFd, to: impl AsFd) -> io::Result<()> {
     let mut list = vec![0; ATTRIBUTE_BYTES];
     let length = match flistxattr(&from, &mut list[..]) {

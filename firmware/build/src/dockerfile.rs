@@ -1,4 +1,4 @@
-//! Dockerfiles: what they say, without what it means. Variables stand in it as they were written.
+//! The Dockerfile parser. Variables are left unexpanded.
 
 mod instruction;
 mod lines;
@@ -14,15 +14,15 @@ pub(crate) use self::{
 
 use self::lines::{Line, Lines};
 
-/// Bytes of a Dockerfile, at most.
+/// The maximum size of a Dockerfile.
 pub(crate) const DOCKERFILE_BYTES: usize = 1 << 20;
-/// Instructions of a Dockerfile, at most.
+/// The maximum number of instructions.
 const STEPS: usize = 4_096;
 
 /// A Dockerfile.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Dockerfile {
-    /// What escapes a character: a backslash, unless the file says a backtick.
+    /// The escape character: a backslash, or a backtick if the `escape` directive sets it.
     pub escape: char,
     /// `ARG` before the first `FROM`.
     pub arguments: Vec<Step>,
@@ -30,18 +30,18 @@ pub(crate) struct Dockerfile {
     pub stages: Vec<Stage>,
 }
 
-/// What a `FROM` begins.
+/// A build stage, which starts at a `FROM`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Stage {
     /// Its `FROM`, as it was written.
     pub text: String,
-    /// The image or the stage that it goes on with.
+    /// The base image or stage.
     pub base: String,
-    /// Its name; empty has none.
+    /// The `AS` name; empty if there is none.
     pub name: String,
-    /// `--platform`; empty is the board's.
+    /// `--platform`; empty selects the node's.
     pub platform: String,
-    /// What is done in it.
+    /// The instructions after `FROM`.
     pub steps: Vec<Step>,
 }
 
@@ -50,25 +50,25 @@ pub(crate) struct Stage {
 pub(crate) struct Step {
     /// As it was written, on one line.
     pub text: String,
-    /// What it says.
+    /// The parsed instruction.
     pub instruction: Instruction,
 }
 
-/// The text is no Dockerfile.
+/// A Dockerfile syntax error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("dockerfile parse error on line {line}: {reason}")]
 pub struct DockerfileError {
-    /// Where, counted from 1.
+    /// The line number, from 1.
     pub line: usize,
-    /// What is wrong, in a person's words.
+    /// A user-facing explanation.
     pub reason: String,
 }
 
 impl Dockerfile {
-    /// Reads a Dockerfile.
+    /// Parses a Dockerfile.
     ///
     /// # Errors
-    /// If it is none. The first line that is wrong is named.
+    /// If it is invalid. The error names the first invalid line.
     pub(crate) fn parse(text: &str) -> Result<Self, DockerfileError> {
         if text.len() > DOCKERFILE_BYTES {
             let reason = format!("the Dockerfile exceeds {DOCKERFILE_BYTES} bytes");
@@ -92,7 +92,7 @@ impl Dockerfile {
         Ok(file)
     }
 
-    /// The stages up to the one that a person wants, by name or number. All, if that is empty.
+    /// The stages up to `target`, which is a name or an index. An empty target selects all.
     pub(crate) fn stages_until(&self, target: &str) -> Option<&[Stage]> {
         if target.is_empty() {
             return Some(&self.stages);
@@ -124,10 +124,10 @@ impl Dockerfile {
 }
 
 impl Step {
-    /// Reads instructions that stand alone: of `ONBUILD`, and changes of `docker commit`.
+    /// Parses standalone instructions, for `ONBUILD` and `docker commit --change`.
     ///
     /// # Errors
-    /// If the text is something else, or there is a `FROM` among them.
+    /// If an instruction is invalid or is `FROM`.
     pub(crate) fn parse_all(text: &str) -> Result<Vec<Self>, DockerfileError> {
         let Lines { escape, lines } = lines::read(text)?;
         let parse = |line: Line| {

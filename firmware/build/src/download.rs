@@ -1,4 +1,4 @@
-//! Files that are named by their address: of `ADD`, and contexts that are not sent.
+//! Downloads `ADD` sources and remote build contexts.
 
 use std::{
     fs::File,
@@ -17,16 +17,16 @@ use crate::{
     selection::{digest_content, hex},
 };
 
-/// What comes without a name.
+/// The file name for a URL that has none.
 const UNNAMED: &str = "__unnamed__";
 
-/// Whether a source is not in the context, but at an address.
+/// Whether a source is a URL.
 pub(crate) fn is_address(source: &str) -> bool {
     source.starts_with("http://") || source.starts_with("https://")
 }
 
-/// Fetches a file into a folder of its own, and checks it if somebody said what it is. Returns the
-/// folder and the file's name.
+/// Downloads a file into a new directory, and verifies `checksum` unless it is empty. Returns the
+/// directory and the file name.
 pub(crate) async fn fetch(
     bench: &Arc<Workbench>,
     address: &str,

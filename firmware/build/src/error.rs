@@ -1,4 +1,4 @@
-//! Why an image was not built.
+//! Build errors.
 
 use std::io;
 
@@ -9,25 +9,25 @@ use crate::{
     run_config::ChangeConfigError, selection::SelectError, substitution::SubstitutionError,
 };
 
-/// An image was not built.
+/// A build failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
     /// The context cannot be unpacked.
     #[error("invalid build context")]
     Context(#[source] MaterialError),
-    /// There is no Dockerfile where it should be.
+    /// The Dockerfile is missing.
     #[error("Cannot locate specified Dockerfile: {0}")]
     NoDockerfile(String),
-    /// It makes no sense.
+    /// The Dockerfile is invalid.
     #[error(transparent)]
     Dockerfile(#[from] DockerfileError),
     /// There is no such stage.
     #[error("failed to reach build target {0} in Dockerfile")]
     NoTarget(String),
-    /// Variables cannot be put in place.
+    /// Variable expansion failed.
     #[error(transparent)]
     Substitution(#[from] SubstitutionError),
-    /// An instruction makes no sense there.
+    /// An instruction is invalid.
     #[error(transparent)]
     Instruction(#[from] ChangeConfigError),
     /// A flag has an invalid value after variable expansion.
@@ -42,22 +42,22 @@ pub enum BuildError {
     /// There is no such image.
     #[error("{0}")]
     NoImage(String),
-    /// It is for another processor.
+    /// An image is for another architecture.
     #[error(
         "{what} is built for {image}, but this node is {board}: Bramble does not support emulation"
     )]
     Platform {
-        /// What is.
+        /// A description of the image.
         what: String,
-        /// For which.
+        /// The image's platform.
         image: String,
-        /// What runs here.
+        /// The node's platform.
         board: String,
     },
     /// A command failed.
     #[error("The command '{command}' returned a non-zero code: {code}")]
     Command {
-        /// Which.
+        /// The command line.
         command: String,
         /// Its exit code.
         code: i32,
@@ -70,11 +70,11 @@ pub enum BuildError {
     Select {
         /// The instruction.
         keyword: &'static str,
-        /// Why not.
+        /// The cause.
         #[source]
         source: Box<Self>,
     },
-    /// The same.
+    /// Source files could not be selected.
     #[error(transparent)]
     Files(#[from] SelectError),
     /// An archive cannot be unpacked.
@@ -83,14 +83,14 @@ pub enum BuildError {
     /// A file cannot be fetched.
     #[error(transparent)]
     Download(#[from] DownloadError),
-    /// It is not what it should be.
+    /// A download has the wrong checksum.
     #[error("checksum mismatch for {address}: got {found}, expected {checksum}")]
     Checksum {
-        /// What was fetched.
+        /// The URL.
         address: String,
-        /// What was expected.
+        /// The expected checksum.
         checksum: String,
-        /// What it is.
+        /// The actual checksum.
         found: String,
     },
     /// Only git could fetch it.
@@ -99,19 +99,19 @@ pub enum BuildError {
          local directory"
     )]
     Repository(String),
-    /// A context is neither sent nor somewhere.
+    /// The remote context is not a URL.
     #[error("invalid build context `{0}`: expected an https:// URL")]
     Remote(String),
-    /// `COPY` copies what is there.
+    /// A `COPY` source is a URL.
     #[error("COPY failed: source can't be a URL for COPY")]
     Address,
-    /// A pattern means nothing.
+    /// The sources match no files.
     #[error("{keyword} failed: no source files were specified")]
     NoFiles {
         /// The instruction.
         keyword: &'static str,
     },
-    /// Several files cannot be one.
+    /// There are several sources, but the destination is not a directory.
     #[error(
         "When using {keyword} with more than one source file, the destination must be a directory \
          and end with a /"
@@ -126,19 +126,19 @@ pub enum BuildError {
     /// A root file system could not be mounted.
     #[error(transparent)]
     Rootfs(#[from] RootfsError),
-    /// An image could not be made.
+    /// The image could not be committed.
     #[error(transparent)]
     Image(#[from] CommitError),
-    /// An image could not be described.
+    /// The image's metadata could not be processed.
     #[error(transparent)]
     Describe(#[from] DocumentError),
-    /// The client went away.
+    /// The client disconnected.
     #[error(transparent)]
     Gone(#[from] Gone),
 }
 
 impl BuildError {
-    /// What `docker build` ends with.
+    /// The exit code for `docker build`.
     pub const fn exit_code(&self) -> i32 {
         match self {
             Self::Command { code, .. } => *code,
@@ -146,7 +146,7 @@ impl BuildError {
         }
     }
 
-    /// The same, of an instruction that copies files.
+    /// Attributes the error to a `COPY` or `ADD` instruction.
     pub(crate) fn in_copy(self, keyword: &'static str) -> Self {
         Self::Select { keyword, source: Box::new(self) }
     }

@@ -1,26 +1,25 @@
-//! `docker build` on a board: the classic builder, with all that Dockerfiles say today.
+//! `docker build` on a node: the classic builder, with current Dockerfile syntax.
 //!
-//! This crate knows what a Dockerfile means and carries it out, one step after the other: each makes a
-//! draft of an image of the one before. Files and layers are the image store's, commands run in
-//! containers of the keeper's.
+//! This crate parses a Dockerfile and executes its steps in order. Each step derives a draft image
+//! from the previous one. The image store holds the files and layers, and the supervisor runs the
+//! commands.
 //!
 //! # Terms
 //! - **context**: the files that a client sends with a build.
-//! - **stage**: what a `FROM` begins. The last one is the image; stages it does not need are skipped.
-//! - **step**: an instruction. What it makes depends on the draft it is given and on its text, and for
-//!   copied files on their content: so the next build finds it ([`steps`](bramble_images::Workbench)).
+//! - **stage**: a `FROM` and its steps. The last is the image; stages it does not need are skipped.
+//! - **step**: an instruction. Its result is cached by parent draft, instruction text and the
+//!   content of copied files ([`steps`](bramble_images::Workbench)).
 //!
 //! # Invariants
-//! - What a Dockerfile asks for and this cannot do is refused by its name.
-//! - No path leads out of the context or of an image.
-//! - What reads text (`dockerfile`, `substitution`, `chmod`, `dependencies`, `arguments`, `run_config`)
-//!   touches nothing, and ends soon whatever the text is.
-//! - A build that fails or whose client goes leaves no container and no mount; the steps that it has
-//!   made are kept.
+//! - An unsupported Dockerfile feature fails with an error that names it.
+//! - No path escapes the context or an image.
+//! - The parsing modules (`dockerfile`, `substitution`, `chmod`, `dependencies`, `arguments`,
+//!   `run_config`) do no I/O, and finish quickly on any input.
+//! - A failed or cancelled build leaves no container or mount. Its finished steps stay cached.
 
 #![forbid(unsafe_code)]
 
-// What a Dockerfile says.
+// Parsing.
 mod arguments;
 mod chmod;
 mod dependencies;
@@ -28,7 +27,7 @@ mod dockerfile;
 mod run_config;
 mod substitution;
 
-// What is done.
+// Execution.
 mod builder;
 mod building;
 mod command;

@@ -1,54 +1,54 @@
-//! What a build tells its client while it goes on.
+//! Streams build output to the client.
 
 use bramble_cluster::Digest;
 use tokio::sync::mpsc;
 
-/// Messages that may wait for the client to read them. Then the build waits.
+/// The number of buffered messages, beyond which a slow client blocks the build.
 const MESSAGES: usize = 256;
 
-/// Something that a client is told.
+/// A message to the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Told {
-    /// A part of what a person reads.
+    /// A chunk of human-readable output.
     Text(String),
     /// The id of the image that was built.
     Image(Digest),
-    /// Why none was.
+    /// The build failed.
     Failure {
-        /// In words.
+        /// The error message.
         message: String,
-        /// What `docker build` ends with.
+        /// The exit code for `docker build`.
         code: i32,
     },
 }
 
-/// The client went away.
+/// The client disconnected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("Build cancelled")]
 pub struct Gone;
 
-/// The way to the client.
+/// The sending end of a build's output.
 #[derive(Debug, Clone)]
 pub struct Output(mpsc::Sender<Told>);
 
 impl Output {
-    /// A new one, and what the client reads from.
+    /// Creates an output and its receiver.
     pub fn new() -> (Self, mpsc::Receiver<Told>) {
         let (sender, receiver) = mpsc::channel(MESSAGES);
         (Self(sender), receiver)
     }
 
-    /// Tells a text.
+    /// Sends text.
     pub async fn say(&self, text: impl Into<String> + Send) -> Result<(), Gone> {
         self.tell(Told::Text(text.into())).await
     }
 
-    /// Tells something.
+    /// Sends a message.
     pub async fn tell(&self, told: Told) -> Result<(), Gone> {
         self.0.send(told).await.map_err(|_| Gone)
     }
 
-    /// Waits until the client is gone.
+    /// Waits until the client disconnects.
     pub async fn gone(&self) -> Gone {
         self.0.closed().await;
         Gone

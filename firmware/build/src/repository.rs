@@ -1,5 +1,5 @@
-//! Git repositories without git: whoever serves them gives their files as an archive, too. GitHub, Gitea,
-//! Forgejo and Codeberg do so by the same address.
+//! Fetches Git repositories as archives, without git. GitHub, Gitea, Forgejo and Codeberg share one
+//! URL scheme for them.
 
 use std::{fs, io, path::Path, path::PathBuf, sync::Arc};
 
@@ -8,16 +8,16 @@ use bramble_threads::blocking;
 
 use crate::error::BuildError;
 
-/// A part of a repository at one moment.
+/// A directory of a repository at one revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Repository {
-    /// Where the archive is.
+    /// The archive's URL.
     archive: String,
-    /// The folder that is meant, from its root; empty is all.
+    /// The subdirectory; empty selects the root.
     folder: String,
 }
 
-/// Whether git would fetch it.
+/// Whether a source is a Git URL.
 pub(crate) fn is_repository(source: &str) -> bool {
     let path = source.split(['#', '?']).next().unwrap_or_default();
     ["git@", "git://", "ssh://"].iter().any(|it| source.starts_with(it)) || path.ends_with(".git")
@@ -43,7 +43,7 @@ impl Repository {
     }
 }
 
-/// Fetches the files of a repository. Returns the folder that the one meant is in, and its name there.
+/// Downloads a repository. Returns the selected directory's parent and name.
 pub(crate) async fn fetch(
     bench: &Arc<Workbench>,
     source: &str,
@@ -57,7 +57,8 @@ pub(crate) async fn fetch(
     blocking(move || below(&root, &folder)).await.map_err(BuildError::Copy)
 }
 
-/// Finds the folder that is meant. An archive has all in one folder; no link leads out of it.
+/// Finds the selected directory below the archive's single top-level one. Symbolic links cannot
+/// escape the archive.
 fn below(root: &Path, folder: &str) -> io::Result<(PathBuf, String)> {
     let first = fs::read_dir(root)?.next().transpose()?.map(|entry| entry.file_name());
     let first = first.and_then(|name| name.into_string().ok());
@@ -80,7 +81,7 @@ mod tests {
     use super::{Repository, below, is_repository};
 
     #[test]
-    fn an_address_says_which_files_of_which_moment() {
+    fn a_url_selects_the_revision_and_subdirectory() {
         let parse = |text| Repository::parse(text).map(|it| (it.archive, it.folder));
         for (text, archive, folder) in [
             ("https://a.b/c/d.git", "https://a.b/c/d/archive/HEAD.tar.gz", ""),
@@ -96,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_of_a_repository_is_inside_of_it() {
+    fn a_subdirectory_cannot_escape_the_repository() {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(root.path().join("d-1/e/f")).unwrap();
         std::os::unix::fs::symlink("/", root.path().join("d-1/out")).unwrap();

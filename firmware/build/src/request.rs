@@ -1,4 +1,4 @@
-//! What a client asks for.
+//! Build parameters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,14 +6,14 @@ use bramble_cluster::{ImageName, Platform};
 
 use crate::{command::Surroundings, dockerfile::RunNetwork};
 
-/// What a client asks for.
+/// The parameters of a build.
 #[derive(Debug, Clone, Default)]
 pub struct BuildRequest {
-    /// The address of the context, or of a Dockerfile that needs none; empty is what the client sends.
+    /// The URL of a context or a lone Dockerfile; empty uses the uploaded context.
     pub remote: String,
     /// Where the Dockerfile is in the context; empty is `Dockerfile`.
     pub dockerfile: String,
-    /// What the image will be called.
+    /// The image's tags.
     pub names: BTreeSet<ImageName>,
     /// `--build-arg`; `None` is one without a value.
     pub arguments: BTreeMap<String, Option<String>>,
@@ -21,18 +21,18 @@ pub struct BuildRequest {
     pub target: String,
     /// Labels of the image.
     pub labels: BTreeMap<String, String>,
-    /// Whether every step is done anew.
+    /// `--no-cache`
     pub has_no_cache: bool,
-    /// Whether base images are looked for anew.
+    /// `--pull`
     pub is_pulled: bool,
-    /// Images whose steps may be taken as they are.
+    /// `--cache-from`
     pub cache_from: Vec<String>,
-    /// What the image is for; `None` is this board.
+    /// The target platform; `None` selects this node's.
     pub platform: Option<Platform>,
     /// The variant of that platform, such as `v7`; empty is its default.
     pub variant: String,
     /// The network of its commands.
     pub network: RunNetwork,
-    /// What else is so for all commands.
+    /// Other settings for `RUN` containers.
     pub surroundings: Surroundings,
 }

@@ -1,4 +1,4 @@
-//! How containers of an image run, and what instructions change about it.
+//! An image's runtime configuration, and the instructions that change it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +15,9 @@ use crate::{
     substitution::{Substitution, SubstitutionError},
 };
 
-/// Where programs are looked for, unless an image says otherwise.
+/// The `PATH` for images that set none.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// What `docker commit --change` may hold.
+/// The instructions that `docker commit --change` accepts.
 const CHANGES: &str =
     "CMD, ENTRYPOINT, ENV, EXPOSE, HEALTHCHECK, LABEL, ONBUILD, STOPSIGNAL, USER, VOLUME, WORKDIR";
 
@@ -25,7 +25,7 @@ const CHANGES: &str =
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RunConfig {
-    /// Who runs it.
+    /// `user[:group]`
     #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub user: String,
     /// Ports that it listens on.
@@ -37,45 +37,45 @@ pub struct RunConfig {
     /// The arguments, or the program.
     #[serde(deserialize_with = "nullable")]
     pub cmd: Vec<String>,
-    /// How to tell that it works.
+    /// The health check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub healthcheck: Option<HealthConfig>,
-    /// Paths that want a volume.
+    /// Paths that get an anonymous volume.
     #[serde(with = "json::set", skip_serializing_if = "BTreeSet::is_empty")]
     pub volumes: BTreeSet<String>,
-    /// Where it starts.
+    /// The working directory.
     #[serde(deserialize_with = "nullable")]
     pub working_dir: String,
     /// The program.
     #[serde(deserialize_with = "nullable")]
     pub entrypoint: Vec<String>,
-    /// Instructions for images that are made of it.
+    /// `ONBUILD` triggers.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub on_build: Vec<String>,
     /// Labels.
     #[serde(deserialize_with = "nullable")]
     pub labels: BTreeMap<String, String>,
-    /// What asks it to end.
+    /// The stop signal.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub stop_signal: String,
-    /// What commands are given to.
+    /// The shell for commands in shell form.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub shell: Vec<String>,
-    /// What nobody changes here.
+    /// All other fields.
     #[serde(flatten)]
     rest: Passthrough,
 }
 
-/// A change makes no sense.
+/// A configuration change is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeConfigError {
-    /// It is no instruction.
+    /// The instruction could not be parsed.
     #[error(transparent)]
     Syntax(#[from] crate::DockerfileError),
-    /// Its variables cannot be put in place.
+    /// Variable expansion failed.
     #[error(transparent)]
     Substitution(#[from] SubstitutionError),
-    /// What it says cannot be.
+    /// The instruction is not allowed, or has an invalid value.
     #[error("{0}")]
     Invalid(String),
 }
@@ -111,10 +111,10 @@ impl RunConfig {
         Ok(serde_json::from_str::<Document>(document)?.config.unwrap_or_default())
     }
 
-    /// Applies what `docker commit --change` says, an instruction each.
+    /// Applies the instructions of `docker commit --change`.
     ///
     /// # Errors
-    /// If one is none, or not for this.
+    /// If an instruction is invalid or not allowed in a commit.
     pub fn change(&mut self, changes: &[String]) -> Result<(), ChangeConfigError> {
         if changes.iter().all(|change| change.trim().is_empty()) {
             return Ok(());
@@ -147,14 +147,14 @@ impl RunConfig {
         self.env.iter().map(pair).collect()
     }
 
-    /// Says where programs are, if nothing does yet.
+    /// Sets the default `PATH` if there is none.
     pub(crate) fn complete_path(&mut self) {
         if !self.env.iter().any(|entry| entry.starts_with("PATH=")) {
             self.env.push(format!("PATH={DEFAULT_PATH}"));
         }
     }
 
-    /// What a command is given to a program as: for a shell, unless it names one.
+    /// A command's argument vector. The shell form is wrapped in the configured shell.
     pub(crate) fn arguments(&self, command: &CommandLine) -> Vec<String> {
         match command {
             CommandLine::Exec(words) => words.clone(),
@@ -168,14 +168,14 @@ impl RunConfig {
         if self.shell.is_empty() { default() } else { self.shell.clone() }
     }
 
-    /// Where a relative path leads.
+    /// Resolves a path against the working directory.
     pub(crate) fn absolute(&self, path: &str) -> String {
         let start = if path.starts_with('/') { "" } else { &self.working_dir };
         normalize(&format!("{start}/{path}"))
     }
 
-    /// Applies an instruction whose variables are in place, and says so in the words of the image's
-    /// history. `None` if it is about files, and nothing was changed.
+    /// Applies an expanded instruction and returns its history entry. Returns `None`, and changes
+    /// nothing, for an instruction that operates on files.
     pub(crate) fn apply(
         &mut self,
         instruction: &Instruction,
@@ -265,7 +265,7 @@ impl RunConfig {
         }
     }
 
-    /// Notes `80`, `53/udp` or `8000-8010/tcp`.
+    /// Exposes `80`, `53/udp` or `8000-8010/tcp`.
     fn expose(&mut self, text: &str) -> Result<(), String> {
         let failed =
             || format!("invalid containerPort: {text}: expected a port such as 80 or 53/udp");

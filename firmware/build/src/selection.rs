@@ -1,5 +1,5 @@
-//! Which files a path means, and what they are: two selections with the same digest make the same
-//! layer.
+//! Resolves source paths and hashes their files. Selections with equal digests produce equal
+//! layers.
 
 use std::{
     fs::File,
@@ -16,15 +16,15 @@ use rustix::{
     io::Errno,
 };
 
-/// Folders in folders that are looked at.
+/// The maximum directory depth.
 const DEPTH: usize = 256;
 
-/// Files to copy, below a root that no link leaves.
+/// Files to copy, confined to their root.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Selected {
-    /// Where they are, from the root.
+    /// The path relative to the root.
     pub(crate) path: String,
-    /// What the file is called, as it was asked for.
+    /// The file name as requested.
     pub(crate) name: String,
     /// The end of `path` that `--parents` recreates in the destination; otherwise empty.
     pub(crate) kept_path: String,
@@ -32,21 +32,21 @@ pub(crate) struct Selected {
     pub(crate) digest: String,
 }
 
-/// Nothing can be selected.
+/// A source could not be resolved.
 #[derive(Debug, thiserror::Error)]
 pub enum SelectError {
-    /// It is not among the files of the client.
+    /// The path is not in the build context.
     #[error(
         "file not found in build context or excluded by .dockerignore: stat {path}: file does not exist"
     )]
     NotInContext {
-        /// What was asked for.
+        /// The requested path.
         path: String,
     },
     /// It is not in the image.
     #[error("stat {path}: file does not exist")]
     NotInImage {
-        /// What was asked for.
+        /// The requested path.
         path: String,
     },
     /// The wildcard is malformed.
@@ -55,18 +55,18 @@ pub enum SelectError {
         /// The source as written.
         path: String,
     },
-    /// It leads out.
+    /// The path escapes the build context.
     #[error("forbidden path outside the build context: {path}")]
     Outside {
-        /// What was asked for.
+        /// The requested path.
         path: String,
     },
     /// It cannot be read.
     #[error("cannot read {path}")]
     Io {
-        /// What was asked for.
+        /// The requested path.
         path: String,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -76,7 +76,7 @@ pub enum SelectError {
 #[derive(Debug)]
 pub(crate) struct Origin {
     root: OwnedFd,
-    /// Whether they are the client's; an image's otherwise, with owners of their own.
+    /// Whether this is the build context. Files from an image keep their owners.
     pub(crate) is_context: bool,
     /// `--exclude`: relative to a selected directory, or to the start of its kept path.
     pub(crate) excludes: Ignore,
@@ -91,18 +91,18 @@ impl Origin {
         Ok(Self { root, is_context, excludes: Ignore::default(), has_parents: false })
     }
 
-    /// Opens what is at a path, and can reach nothing outside.
+    /// Opens a path, confined to the root.
     pub(crate) fn file(&self, path: &str, flags: OFlags) -> rustix::io::Result<OwnedFd> {
         open_in(&self.root, path, flags)
     }
 
-    /// Where something selected is on this board. No part of it is a link: whoever follows links from there
-    /// may be led out, as they are followed inside the root alone.
+    /// The host path of a selection. Symbolic links are resolved inside the root, so that users of
+    /// the path cannot follow one out of it.
     pub(crate) fn place(&self, selected: &Selected) -> io::Result<PathBuf> {
         path_of(&self.file(&selected.path, OFlags::PATH)?)
     }
 
-    /// The files that a path or a pattern means. Blocks.
+    /// Selects the files that match a path or pattern. Blocks.
     pub(crate) fn select(&self, source: &str) -> Result<Vec<Selected>, SelectError> {
         let path = self.inside(source)?;
         // `--parents` drops the directories before `/./`.
@@ -185,7 +185,7 @@ impl Origin {
         Ok(found)
     }
 
-    /// A path from the root, plain.
+    /// Normalizes a path relative to the root.
     fn inside(&self, source: &str) -> Result<String, SelectError> {
         let mut names: Vec<&str> = Vec::new();
         for name in source.split('/') {
@@ -210,7 +210,7 @@ impl Origin {
         found: &mut Vec<String>,
     ) -> io::Result<()> {
         for name in names(folder)? {
-            // A name that is no text is of no pattern.
+            // A name that is not UTF-8 matches no pattern.
             let Ok(text) = std::str::from_utf8(&name) else { continue };
             let path = join(path, text);
             if pattern.matches(&path) {
@@ -264,7 +264,7 @@ impl Origin {
         }
     }
 
-    /// Takes in all of a file but its times: whoever fetches the same files again has new ones.
+    /// Hashes a file's metadata except its times, which change with every checkout.
     fn describe(&self, hasher: &mut Context, name: &[u8], stat: &Stat) {
         let owner = if self.is_context { (0, 0) } else { (stat.st_uid, stat.st_gid) };
         let size = if kind(stat) == FileType::RegularFile { stat.st_size } else { 0 };
@@ -336,7 +336,7 @@ pub(crate) fn too_deep(depth: usize) -> io::Error {
     io::Error::other(format!("directories are nested more than {depth} levels deep"))
 }
 
-/// Whether a path holds a character that stands for others.
+/// Whether a path contains an unescaped wildcard.
 fn has_pattern(path: &str) -> bool {
     let mut characters = path.chars();
     while let Some(character) = characters.next() {
@@ -368,7 +368,7 @@ pub(crate) fn kind(stat: &Stat) -> FileType {
     FileType::from_raw_mode(stat.st_mode)
 }
 
-/// What is in a folder, in the order of its names.
+/// A directory's entry names, sorted.
 pub(crate) fn names(folder: &OwnedFd) -> io::Result<Vec<Vec<u8>>> {
     let mut names = Vec::new();
     let mut entries = Dir::read_from(folder)?;
@@ -382,14 +382,14 @@ pub(crate) fn names(folder: &OwnedFd) -> io::Result<Vec<Vec<u8>>> {
     Ok(names)
 }
 
-/// Opens what is at a path below `root`, which is `/` to all links on the way.
+/// Opens a path, resolving symbolic links as if `root` were `/`.
 pub(crate) fn open_in(root: &OwnedFd, path: &str, flags: OFlags) -> rustix::io::Result<OwnedFd> {
     let path = path.trim_start_matches('/');
     let path = if path.is_empty() { "." } else { path };
     directory::open_in(root, path.as_bytes(), flags, ResolveFlags::empty())
 }
 
-/// Where an open file is, from the root that is mounted at `root`.
+/// An open file's path relative to `root`.
 pub(crate) fn path_in(root: &Path, file: &OwnedFd) -> io::Result<PathBuf> {
     Ok(path_of(file)?.strip_prefix(root).map_err(io::Error::other)?.to_owned())
 }

@@ -1,4 +1,4 @@
-//! One stage: its steps, each of which makes another draft.
+//! Executes the steps of one stage, each of which produces a new draft.
 
 use std::{
     io,
@@ -29,7 +29,7 @@ use crate::{
     substitution::Substitution,
 };
 
-/// Where a script is that stands below its `RUN`.
+/// The directory in which `RUN` here-document scripts are mounted.
 const SCRIPTS: &str = "/dev/pipes";
 /// Part of every cache key. Increment it when an instruction starts to produce different files.
 const CACHE_VERSION: &str = "2";
@@ -40,14 +40,14 @@ pub(crate) struct StageBuild<'a> {
     pub(crate) arguments: Arguments,
     pub(crate) draft: Draft,
     pub(crate) run: RunConfig,
-    /// Whether this stage itself has said which command runs.
+    /// Whether this stage has its own `CMD`.
     pub(crate) has_command: bool,
     pub(crate) author: String,
     pub(crate) escape: char,
 }
 
 impl StageBuild<'_> {
-    /// Carries out a step.
+    /// Executes a step.
     pub(crate) async fn step(&mut self, step: &Step) -> Result<(), BuildError> {
         let mut instruction = step.instruction.clone();
         let (variables, visible) = (self.run.variables(), self.arguments.visible());
@@ -80,12 +80,12 @@ impl StageBuild<'_> {
         self.add(key, created_by, layer)
     }
 
-    /// What an instruction that runs nothing is called in the history of an image.
+    /// The history entry of an instruction that runs no command.
     fn comment(&self, text: &str) -> String {
         format!("{} #(nop) {text}", self.run.shell().join(" "))
     }
 
-    /// Looks for what an earlier build made by this step.
+    /// Looks a step up in the build cache.
     async fn find(&mut self, created_by: &str, content: &str) -> Result<Found, BuildError> {
         let parent = self.draft.id().to_string();
         let run = ConfigJson::of(&self.run);
@@ -101,7 +101,7 @@ impl StageBuild<'_> {
             return Ok(Found::Nothing(key));
         }
         let own = self.building.bench.cached(key).await;
-        // Files that a command had mounted are not in the history of an image.
+        // An image's history does not cover mounted files, so such steps cannot use `--cache-from`.
         let others = if content.is_empty() { &self.building.others[..] } else { &[] };
         let other = || others.iter().find_map(|it| it.step_after(&self.draft, created_by, &run));
         let is_new = own.is_none();
@@ -118,7 +118,7 @@ impl StageBuild<'_> {
         }
     }
 
-    /// Goes on with what a step has made.
+    /// Appends a step's result to the draft.
     fn add(
         &mut self,
         key: Digest,
@@ -132,7 +132,7 @@ impl StageBuild<'_> {
         Ok(())
     }
 
-    /// Writes to the draft's files, which makes a layer.
+    /// Runs `act` on the draft's root file system, and captures the changes as a layer.
     async fn write(
         &self,
         act: impl FnOnce(PathBuf) -> io::Result<()> + Send + 'static,
@@ -173,8 +173,7 @@ impl StageBuild<'_> {
         result
     }
 
-    /// Runs a command once everything is there that is mounted into it. `names` takes the root file
-    /// systems that are mounted for that.
+    /// Prepares a command's mounts and runs it. `names` receives root file systems to unmount.
     async fn run_mounted(
         &mut self,
         run: &Run,
@@ -240,7 +239,7 @@ impl StageBuild<'_> {
         Ok(code)
     }
 
-    /// What is run, with the texts that stand below it.
+    /// The command line, including its here-documents.
     fn command_line(&self, run: &Run) -> Vec<String> {
         let text = match (&run.command, run.heredocs.as_slice()) {
             (CommandLine::Shell(_), [script]) if is_script(run) => {
@@ -258,7 +257,7 @@ impl StageBuild<'_> {
         self.run.arguments(&CommandLine::Shell(text))
     }
 
-    /// A script with its own interpreter is a file.
+    /// Mounts a here-document with a shebang as an executable file.
     fn script(&self, run: &Run) -> Result<Option<Mount>, BuildError> {
         let Some(script) = run
             .heredocs
@@ -354,11 +353,11 @@ impl StageBuild<'_> {
     }
 }
 
-/// Whether a step has to be done.
+/// The result of a cache lookup.
 enum Found {
-    /// It was done by an earlier build.
+    /// A cache hit.
     Step,
-    /// It has to be, and is kept by this name.
+    /// A cache miss, with the key for the result.
     Nothing(Digest),
 }
 
@@ -366,7 +365,7 @@ enum Found {
 struct Batch {
     origin: Arc<Origin>,
     selected: Selected,
-    /// Whether their owners stay: those of archives and images.
+    /// Whether ownership is preserved, as it is for archives and images.
     has_owners: bool,
 }
 
@@ -379,7 +378,7 @@ fn create_workdir(rootfs: &Path, path: &str, user: &str) -> io::Result<()> {
     Copier::open(rootfs)?.folder(path, owner).map(drop)
 }
 
-/// Writes what stands in the Dockerfile into a folder of its own.
+/// Writes a here-document into a new directory.
 fn written(bench: &Workbench, heredoc: &Heredoc, mode: u32) -> Result<PathBuf, BuildError> {
     let folder = bench.folder()?;
     let path = folder.join(&heredoc.name);
@@ -390,7 +389,8 @@ fn written(bench: &Workbench, heredoc: &Heredoc, mode: u32) -> Result<PathBuf, B
     Ok(folder)
 }
 
-/// Finds all files to copy: of the origin, and others that have a folder each. Blocks.
+/// Selects all files to copy: the sources in `root`, and `files`, which have a directory each.
+/// Blocks.
 fn batches(
     bench: &Workbench,
     root: &Path,
@@ -453,7 +453,7 @@ fn place(
     Ok(())
 }
 
-/// Whether all that is run stands below the line.
+/// Whether the command consists of a single here-document.
 fn is_script(run: &Run) -> bool {
     matches!(&run.command, CommandLine::Shell(text) if !text.contains(char::is_whitespace))
         && run.heredocs.len() == 1

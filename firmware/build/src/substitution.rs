@@ -1,43 +1,42 @@
-//! Variables put in place, and quotes taken away, as Docker does it before an instruction is carried
-//! out.
+//! Variable expansion and quote removal, as Docker applies them before executing an instruction.
 
 use std::{iter::Peekable, str::Chars};
 
 use bramble_units::Pattern;
 
-/// Bytes of what a text becomes: more is no program's argument. It ends texts that double themselves.
+/// The size limit of a result, equal to Linux's for one argument. It stops exponential growth.
 const TEXT_BYTES: usize = 128 << 10;
-/// Substitutions within substitutions.
+/// The maximum nesting depth.
 const DEPTH: usize = 32;
-/// Bytes of a value that parts are cut from.
+/// The size limit of a value in a pattern operation.
 const CUT_BYTES: usize = 256;
 
-/// Variables cannot be put in place.
+/// Variable expansion failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("failed to process `{text}`: {reason}")]
 pub struct SubstitutionError {
     /// The text, shortened.
     pub text: String,
-    /// What is wrong with it.
+    /// The cause.
     pub reason: String,
 }
 
-/// Puts variables in place.
+/// Expands variables.
 #[derive(Clone, Copy)]
 pub(crate) struct Substitution<'a> {
-    /// What escapes a character.
+    /// The escape character.
     pub(crate) escape: char,
-    /// What a variable means.
+    /// Looks up a variable.
     pub(crate) value: &'a (dyn Fn(&str) -> Option<String> + Sync),
 }
 
 impl Substitution<'_> {
-    /// What a text means.
+    /// Expands variables and removes quotes.
     pub(crate) fn apply(&self, text: &str) -> Result<String, SubstitutionError> {
         self.read(text, true)
     }
 
-    /// The same of a text in which quotes are ordinary characters.
+    /// Expands variables, treating quotes as ordinary characters.
     pub(crate) fn apply_plain(&self, text: &str) -> Result<String, SubstitutionError> {
         self.read(text, false)
     }
@@ -59,7 +58,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Reads up to an `end`, or all. Patterns keep what escapes their characters.
+    /// Reads up to `end` or the end of the input. Patterns keep their escape characters.
     fn until(&mut self, end: Option<char>, is_pattern: bool) -> Result<String, String> {
         let mut text = String::new();
         while let Some(character) = self.rest.next() {
@@ -172,7 +171,7 @@ impl Reader<'_> {
         (self.with.value)(name)
     }
 
-    /// Reads a name. What a shell would know (`$1`, `$@`) is a name, too, and means nothing here.
+    /// Reads a variable name. Shell parameters such as `$1` and `$@` parse as names, and are unset.
     fn name(&mut self) -> String {
         let mut name = String::new();
         if let Some(special) = self.rest.next_if(|it| "@*#?-$!".contains(*it)) {
@@ -189,7 +188,7 @@ impl Reader<'_> {
     }
 }
 
-/// Cuts a beginning or an end off that is of a pattern: the shortest, or the longest.
+/// Removes the shortest or longest prefix or suffix that matches a pattern.
 fn cut(value: &str, pattern: &str, is_start: bool, is_greedy: bool) -> Result<String, String> {
     let pattern = check(value, pattern)?;
     let ends = || value.char_indices().map(|(place, _)| place).chain([value.len()]);
@@ -206,7 +205,7 @@ fn cut(value: &str, pattern: &str, is_start: bool, is_greedy: bool) -> Result<St
     })
 }
 
-/// Puts another text in the place of what is of a pattern: the first, or all.
+/// Replaces the first match of a pattern, or all matches.
 fn replace(value: &str, pattern: &str, other: &str, is_all: bool) -> Result<String, String> {
     let pattern = check(value, pattern)?;
     let (mut text, mut rest) = (String::new(), value);

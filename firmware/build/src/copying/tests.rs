@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use super::{Copier, plain};
 use crate::selection::{Origin, SelectError};
 
-/// A context and a root file system, and beside them what nobody may reach.
+/// A build context, a root file system, and a file outside both that must stay unreachable.
 fn scene() -> TempDir {
     assert!(rustix::process::geteuid().is_root(), "owners need root: run these tests as root");
     let scene = tempfile::tempdir().expect("a folder");
@@ -53,7 +53,7 @@ fn copy(scene: &TempDir, source: &str, destination: &str, owner: (u32, u32)) -> 
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn files_and_folders_go_where_docker_puts_them() {
+fn files_and_directories_go_where_docker_puts_them() {
     let scene = scene();
     let at = |name: &str| scene.path().join("root").join(name);
     let text = |name: &str| fs::read_to_string(at(name)).unwrap_or_default();
@@ -83,7 +83,7 @@ fn files_and_folders_go_where_docker_puts_them() {
         ("kept".into(), "context/folder/sub/b".into())
     );
     assert_eq!(fs::metadata(at("folder/second")).expect("a file").nlink(), 2);
-    // A folder takes the place of a file, and the other way round.
+    // A directory replaces a file, and vice versa.
     fs::write(at("old"), "").expect("a file");
     fs::create_dir_all(scene.path().join("context/swap/old/x")).expect("a folder");
     fs::write(scene.path().join("context/swap/folder"), "now a file").expect("a file");
@@ -113,7 +113,7 @@ fn no_path_leaves_the_context_or_the_image() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn equal_files_have_equal_digests_and_others_have_others() {
+fn digests_are_equal_only_for_equal_files() {
     let (one, other) = (scene(), scene());
     let digest = |scene: &TempDir, source: &str| {
         let origin = Origin::open(&scene.path().join("context"), true).expect("a context");
@@ -130,10 +130,10 @@ fn equal_files_have_equal_digests_and_others_have_others() {
     assert_ne!(digest(&other, "folder"), before);
 }
 
-/// What was in the place of `..` made way for the copy: all of the folder above, and above the root.
+/// Regression test: replacing a `..` destination removed the parent directory, even above the root.
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_copy_to_the_folder_above_a_new_one_takes_nothing_away() {
+fn copying_to_a_parent_directory_removes_nothing() {
     let scene = scene();
     for destination in ["new/..", "/new/../..", "..", "new/../../..", "/folder/sub/.."] {
         copy(&scene, "link", destination, (0, 0)).expect(destination);
@@ -146,10 +146,10 @@ fn a_copy_to_the_folder_above_a_new_one_takes_nothing_away() {
     assert_eq!(plain(".."), "/");
 }
 
-/// What is mounted for a command, or unpacked, is named by its place on the board, where links lead elsewhere.
+/// Mounts and archives are accessed by host path, where symbolic links resolve differently.
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_link_in_a_context_leads_to_no_file_of_the_board() {
+fn a_symlink_in_the_context_cannot_reach_host_files() {
     let scene = scene();
     let context = scene.path().canonicalize().expect("a folder").join("context");
     symlink("/", context.join("all")).expect("a link");
@@ -166,13 +166,13 @@ fn a_link_in_a_context_leads_to_no_file_of_the_board() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn no_copy_whatever_it_is_called_reaches_out() {
+fn no_source_or_destination_escapes_its_root() {
     const NAMES: [&str; 16] = [
         "..", "..", "/", "/", ".", "out", "link", "folder", "up", "to-old", "*", "?", "[a-z]*",
         "\\", "secret", "~",
     ];
     let scene = scene();
-    // Where a path leads that gets out of either.
+    // Symbolic links that try to escape each root.
     fs::write(scene.path().join("context/secret"), "inside").expect("a file");
     symlink("..", scene.path().join("context/up")).expect("a link");
     symlink("/../../..", scene.path().join("root/up")).expect("a link");
@@ -186,7 +186,7 @@ fn no_copy_whatever_it_is_called_reaches_out() {
         Ok(())
     });
     ran.unwrap_or_else(|error| panic!("{error}"));
-    // What was outside is nowhere inside.
+    // The outside file was not copied in.
     let found = std::process::Command::new("grep")
         .args(["--recursive", "--no-messages", "--line-regexp", "secret", "root"])
         .current_dir(scene.path())

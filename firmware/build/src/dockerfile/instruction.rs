@@ -12,12 +12,12 @@ use super::{
 };
 use crate::substitution::{Substitution, SubstitutionError};
 
-/// What a Dockerfile tells to do. Texts hold variables as they were written.
+/// A Dockerfile instruction, with variables unexpanded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Instruction {
     /// `ADD`
     Add(Copy),
-    /// `ARG`: names, and the values that they have if nobody gives others.
+    /// `ARG`: names and their defaults.
     Arg(Vec<(String, Option<String>)>),
     /// `CMD`
     Cmd(CommandLine),
@@ -35,7 +35,7 @@ pub(crate) enum Instruction {
     Label(Vec<(String, String)>),
     /// `MAINTAINER`
     Maintainer(String),
-    /// `ONBUILD`: an instruction for images that are made of this one.
+    /// `ONBUILD`: a trigger for builds that use this image as their base.
     Onbuild(String),
     /// `RUN`
     Run(Run),
@@ -51,7 +51,7 @@ pub(crate) enum Instruction {
     Workdir(String),
 }
 
-/// A program, or what a shell is told.
+/// A command in exec or shell form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum CommandLine {
     /// `["program", "argument"]`
@@ -63,11 +63,11 @@ pub(crate) enum CommandLine {
 /// Files to copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Copy {
-    /// Paths, patterns and addresses, in their order.
+    /// Paths, patterns and URLs, in order.
     pub sources: Vec<String>,
-    /// Files whose content stands in the Dockerfile.
+    /// Files given inline as here-documents.
     pub heredocs: Vec<Heredoc>,
-    /// Where they go.
+    /// The destination path.
     pub destination: String,
     /// `--from`: a stage or an image; empty is the context.
     pub from: String,
@@ -88,7 +88,7 @@ pub(crate) struct Copy {
 pub(crate) struct Run {
     /// The command.
     pub command: CommandLine,
-    /// Texts that stand below it.
+    /// The here-documents that follow it.
     pub heredocs: Vec<Heredoc>,
     /// `--mount`
     pub mounts: Vec<MountOptions>,
@@ -99,19 +99,19 @@ pub(crate) struct Run {
 /// The network of a command.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RunNetwork {
-    /// The build's.
+    /// The build's network.
     #[default]
     Default,
-    /// None.
+    /// `none`
     Nothing,
-    /// The board's.
+    /// `host`
     Board,
 }
 
-/// How to tell that a container works.
+/// The arguments of `HEALTHCHECK`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Healthcheck {
-    /// What is run; `None` is nothing, whatever the base image says.
+    /// The command; `None` disables the base image's health check.
     pub command: Option<CommandLine>,
     /// `--interval`, `--timeout`, `--start-period` and `--start-interval`.
     pub times: [Option<Duration>; 4],
@@ -193,7 +193,7 @@ fn no_destination(keyword: &str) -> String {
     format!("{keyword} requires at least two arguments: a source and a destination")
 }
 
-/// Reads an array of texts; `None` if it is no JSON: then it is for a shell.
+/// Parses a JSON array of strings. `None` means that the arguments are in shell form.
 fn json(arguments: &str) -> Result<Option<Vec<String>>, String> {
     if !arguments.starts_with('[') {
         return Ok(None);
@@ -263,7 +263,7 @@ fn copy(
             }
             ("COPY", "from") => copy.from = value,
             ("ADD", "checksum") => copy.checksum = value,
-            // It says how layers are cached, and changes no file.
+            // `--link` affects only layer caching, not the resulting files.
             (_, "link") => {}
             _ => return Err(format!("{keyword} --{name} is not supported")),
         }
@@ -346,7 +346,7 @@ fn duration(name: &str, text: &str) -> Result<Duration, String> {
 }
 
 impl Instruction {
-    /// Puts variables in place, in the instructions that have them. Commands are the shell's.
+    /// Expands variables in the instructions that support them. Commands are left to the shell.
     pub(crate) fn substitute(&mut self, with: &Substitution<'_>) -> Result<(), SubstitutionError> {
         let one = |text: &mut String| with.apply(text).map(|new| *text = new);
         match self {
@@ -358,7 +358,7 @@ impl Instruction {
             }
             Self::Expose(ports) => {
                 ports.iter_mut().try_for_each(one)?;
-                // A variable may name several.
+                // A variable may expand to several ports.
                 *ports = ports
                     .iter()
                     .flat_map(|port| port.split_whitespace())
@@ -399,7 +399,7 @@ impl Copy {
             *text = with.apply(text)?;
         }
         for heredoc in self.heredocs.iter_mut().filter(|heredoc| heredoc.is_expanded) {
-            // Quotes are a part of the text there.
+            // Quotes are literal in a here-document.
             heredoc.content = with.apply_plain(&heredoc.content)?;
         }
         Ok(())

@@ -1,12 +1,12 @@
-//! The lines of a Dockerfile: comments and blanks gone, continued ones joined, here-documents beside
-//! the line that begins them.
+//! Splits a Dockerfile into logical lines: drops comments and blank lines, joins continuations, and
+//! attaches here-documents to their instruction.
 
 use super::{DockerfileError, words};
 
-/// What the first comments may say.
+/// The parser directives.
 const DIRECTIVES: [&str; 3] = ["check", "escape", "syntax"];
 
-/// All that a file says, line by line.
+/// A file's logical lines and its escape character.
 #[derive(Debug)]
 pub(super) struct Lines {
     pub(super) escape: char,
@@ -16,20 +16,20 @@ pub(super) struct Lines {
 /// An instruction's line.
 #[derive(Debug, Default)]
 pub(super) struct Line {
-    /// Where it begins, counted from 1.
+    /// The number of its first physical line, from 1.
     pub(super) number: usize,
     pub(super) text: String,
     pub(super) heredocs: Vec<Heredoc>,
 }
 
-/// A text that stands below its instruction: `<<NAME`, and all until a line that is `NAME`.
+/// A here-document: the lines after `<<NAME`, up to a line that is `NAME`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Heredoc {
-    /// What it is called.
+    /// The delimiter.
     pub name: String,
-    /// Its lines, each with its end.
+    /// The content, including line endings.
     pub content: String,
-    /// Whether variables in it mean their values: its name has no quotes.
+    /// Whether variables are expanded, because the delimiter is unquoted.
     pub is_expanded: bool,
 }
 
@@ -48,7 +48,7 @@ pub(super) fn read(text: &str) -> Result<Lines, DockerfileError> {
         let mut part = first;
         while let Some(start) = continued(part, escape) {
             line.text.push_str(start);
-            // Comments and blank lines in between are passed over.
+            // Skip comments and blank lines within a continuation.
             let is_content =
                 |line: &str| !matches!(line.trim_start().chars().next(), None | Some('#'));
             part = raw.by_ref().map(|(_, line)| line).find(|line| is_content(line)).unwrap_or("");
@@ -75,7 +75,7 @@ pub(super) fn read(text: &str) -> Result<Lines, DockerfileError> {
     Ok(Lines { escape, lines })
 }
 
-/// Reads `# escape=` and its like, which stand before all else. Returns what escapes.
+/// Parses the directives at the top of the file, and returns the escape character.
 fn directives<'a>(
     raw: &mut std::iter::Peekable<impl Iterator<Item = (usize, &'a str)>>,
 ) -> Result<char, DockerfileError> {
@@ -107,14 +107,14 @@ fn directive(line: &str) -> Option<(String, &str)> {
     (DIRECTIVES.contains(&name.as_str()) && !value.is_empty()).then_some((name, value))
 }
 
-/// A line without the mark at its end that says that it goes on; `None` if it does not.
+/// Strips the continuation character from a line; `None` if it has none.
 fn continued(line: &str, escape: char) -> Option<&str> {
     let start = line.trim_end_matches([' ', '\t', '\r']).strip_suffix(escape)?;
     (!start.ends_with(escape)).then_some(start)
 }
 
-/// The here-documents that a line begins: name, whether tabs before lines are cut, whether variables
-/// mean their values.
+/// The here-documents that a line opens: delimiter, whether leading tabs are stripped, and whether
+/// variables are expanded.
 fn heredocs(line: &str, escape: char) -> Vec<(String, bool, bool)> {
     let (mut keyword, mut rest) = words::split_keyword(line);
     if keyword == "ONBUILD" {
@@ -133,7 +133,7 @@ pub(super) fn heredoc_name(word: &str) -> Option<(String, bool, bool)> {
     let is_quote = |character| matches!(character, '"' | '\'');
     let is_expanded = !name.contains(is_quote);
     let name = name.replace(is_quote, "");
-    // Numbers are shifted, and `<<<` is the shell's own.
+    // `<<` before a number is a shift, and `<<<` is a here-string.
     let is_name = name.starts_with(|first: char| first.is_alphabetic() || first == '_')
         && name.chars().all(|it| it.is_alphanumeric() || matches!(it, '_' | '-' | '.'));
     is_name.then_some((name, has_tabs, is_expanded))

@@ -27,7 +27,7 @@ fn pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 #[test]
-fn a_file_is_stages_and_their_steps() {
+fn a_file_parses_into_stages_and_steps() {
     let file = parse(
         "\u{feff}# syntax=docker/dockerfile:1\n#escape = `\n\n# a comment\nARG V=1\r\n\
          from --platform=$BUILDPLATFORM golang:$V as Build\n  RUN a && `\n\n  # between\n    b `\n  c\n\
@@ -97,7 +97,7 @@ fn instructions_are_read_as_docker_reads_them() {
 }
 
 #[test]
-fn texts_below_an_instruction_belong_to_it() {
+fn heredocs_attach_to_their_instruction() {
     let file = parse(
         "FROM a\nRUN <<EOF\necho $A\n# no comment\nEOF\nCOPY <<-'a.txt' <<b /x/\n\tone\n\ta.txt\ntwo\nb\n\
          RUN cat <<< here $((1 << 2))\n",
@@ -114,7 +114,7 @@ fn texts_below_an_instruction_belong_to_it() {
 }
 
 #[test]
-fn what_makes_no_sense_is_named_with_its_line() {
+fn syntax_errors_name_their_line() {
     for (text, line, reason) in [
         ("", 1, "no instructions"),
         ("# only\n", 1, "no instructions"),
@@ -147,7 +147,7 @@ fn what_makes_no_sense_is_named_with_its_line() {
 }
 
 #[test]
-fn hostile_files_end_soon() {
+fn pathological_files_parse_quickly() {
     let long = "A".repeat(super::DOCKERFILE_BYTES - 20);
     for text in [
         format!("FROM a\nRUN {long}"),
@@ -158,7 +158,7 @@ fn hostile_files_end_soon() {
         "FROM a\n".repeat(100_000),
         long.clone() + &long,
     ] {
-        // Whatever it says, it says it at once.
+        // Only the time matters, not the result.
         let began = std::time::Instant::now();
         drop(Dockerfile::parse(&text));
         assert!(began.elapsed().as_secs() < 5, "{}", &text[..20]);
@@ -166,7 +166,7 @@ fn hostile_files_end_soon() {
     assert!(Dockerfile::parse(&(long.clone() + &long)).unwrap_err().reason.contains("exceeds"));
 }
 
-/// What Dockerfiles are made of, and what they break by.
+/// Valid and invalid Dockerfile fragments.
 const WORDS: [&str; 48] = [
     "FROM",
     "a",

@@ -1,4 +1,4 @@
-//! Lines taken apart: keywords, options, words.
+//! Splits lines into keywords, flags and words.
 
 /// The first word in capitals, and what follows.
 pub(super) fn split_keyword(line: &str) -> (String, &str) {
@@ -24,7 +24,7 @@ pub(super) fn options(mut rest: &str, escape: char) -> (Vec<(String, String)>, &
     (options, rest)
 }
 
-/// The words of a line, their quotes still around them: variables are put in place first.
+/// Splits a line into words. Quotes are kept for variable expansion.
 pub(super) fn quoted(mut rest: &str, escape: char) -> Vec<String> {
     let mut words = Vec::new();
     loop {

@@ -3,7 +3,7 @@ use serde_json::json;
 use super::RunConfig;
 
 #[test]
-fn changes_of_a_commit_are_those_of_a_dockerfile() {
+fn commit_changes_use_dockerfile_semantics() {
     let mut config: RunConfig = serde_json::from_value(json!({
         "Env": ["PATH=/bin", "A=1"], "Cmd": ["old"], "Entrypoint": null, "WorkingDir": "/srv",
         "Labels": null, "Tty": false, "ExposedPorts": {"80/tcp": {}},
@@ -31,7 +31,7 @@ fn changes_of_a_commit_are_those_of_a_dockerfile() {
 }
 
 #[test]
-fn what_is_no_change_is_refused() {
+fn invalid_changes_are_rejected() {
     for change in ["RUN x", "COPY a b", "FROM a", "ARG a", "nonsense", "EXPOSE 0", "EXPOSE 9-8"] {
         let error = RunConfig::default().change(&[change.to_owned()]);
         assert!(error.is_err(), "{change}");

@@ -12,7 +12,7 @@ fn apply(text: &str) -> Result<String, String> {
 }
 
 #[test]
-fn variables_and_quotes_mean_what_they_mean_to_docker() {
+fn expansion_and_quoting_match_docker() {
     for (text, expected) in [
         ("$A", "a"),
         ("${A}b$A", "aba"),
@@ -47,7 +47,7 @@ fn variables_and_quotes_mean_what_they_mean_to_docker() {
 }
 
 #[test]
-fn what_makes_no_sense_or_grows_is_refused() {
+fn invalid_or_oversized_expansions_are_rejected() {
     for (text, reason) in [
         ("${", "bad substitution"),
         ("${}", "bad substitution"),
