@@ -17,7 +17,7 @@ fn host(value: serde_json::Value) -> HostConfig {
 }
 
 #[test]
-fn processor_time_may_be_said_in_two_ways() {
+fn the_cpu_limit_comes_from_nano_cpus_or_the_quota() {
     let limit = |value| host(value).limits().limit_nano_cpus;
     assert_eq!(limit(json!({ "NanoCpus": 1_500_000_000 })), 1_500_000_000);
     assert_eq!(limit(json!({ "CpuQuota": 50_000 })), 500_000_000);
@@ -26,7 +26,7 @@ fn processor_time_may_be_said_in_two_ways() {
 }
 
 #[test]
-fn less_memory_than_a_container_needs_is_refused_when_it_is_asked_for() {
+fn a_memory_limit_below_the_minimum_is_rejected() {
     assert!(host(json!({ "Memory": 4 << 20 })).validate().is_err());
     for memory in [0, 6 << 20] {
         assert!(host(json!({ "Memory": memory })).validate().is_ok(), "{memory}");
@@ -34,7 +34,7 @@ fn less_memory_than_a_container_needs_is_refused_when_it_is_asked_for() {
 }
 
 #[test]
-fn further_hosts_are_lines_the_board_among_them() {
+fn extra_hosts_become_hosts_file_lines() {
     let asked = host(json!({ "ExtraHosts": ["db:10.0.0.1", "six=[::1]", "me:host-gateway"] }));
     let lines = hosts(&asked, [1, 2, 3, 4].into()).unwrap();
     assert_eq!(lines, ["10.0.0.1 db", "::1 six", "1.2.3.4 me"]);
@@ -54,7 +54,7 @@ fn security_options_are_known_or_refused() {
 }
 
 #[test]
-fn a_share_that_cannot_be_is_refused_in_dockers_words() {
+fn an_invalid_share_is_rejected_with_dockers_message() {
     let of = |value| host(value).share();
     let asked = json!({
         "CpuShares": 512, "CpusetCpus": "0-1,3", "Memory": 100, "MemoryReservation": 50,

@@ -38,7 +38,7 @@ fn healthcheck(test: &[&str], seconds: Option<u64>, retries: u32) -> Healthcheck
     Healthcheck { test: texts(test), interval, retries, ..Healthcheck::default() }
 }
 
-/// An image that has something to say about everything.
+/// An image that sets every default.
 fn image() -> ImageConfig {
     ImageConfig {
         entrypoint: texts(&["/entry"]),
@@ -55,7 +55,7 @@ fn image() -> ImageConfig {
     }
 }
 
-/// What a specification comes to on that image.
+/// Merges a spec with that image.
 fn merged(change: impl FnOnce(&mut ContainerSpec)) -> ContainerSpec {
     let mut spec = ContainerSpec::default();
     change(&mut spec);
@@ -64,7 +64,7 @@ fn merged(change: impl FnOnce(&mut ContainerSpec)) -> ContainerSpec {
 }
 
 #[test]
-fn a_specification_that_says_nothing_is_the_images() {
+fn an_empty_spec_takes_the_images_defaults() {
     let mut spec = ContainerSpec::default();
     assert_eq!(merge(&mut spec, image()), BTreeSet::from(["80/tcp".to_owned()]));
     let expected = ContainerSpec {
@@ -83,7 +83,7 @@ fn a_specification_that_says_nothing_is_the_images() {
 }
 
 #[test]
-fn a_specification_on_an_image_that_says_nothing_is_left_alone() {
+fn an_image_without_defaults_leaves_the_spec_unchanged() {
     let full = merged(|_| {});
     let mut spec = full.clone();
     assert!(merge(&mut spec, ImageConfig::default()).is_empty());
@@ -91,7 +91,7 @@ fn a_specification_on_an_image_that_says_nothing_is_left_alone() {
 }
 
 #[test]
-fn an_entrypoint_takes_the_images_command_away() {
+fn an_entrypoint_discards_the_images_command() {
     for (entrypoint, arguments, expected) in [
         (&[][..], &[][..], (&["/entry"][..], &["of", "image"][..])),
         (&[], &["mine"], (&["/entry"], &["mine"])),
@@ -128,7 +128,7 @@ fn user_directory_and_signal_replace_the_images() {
 }
 
 #[test]
-fn a_mount_takes_the_place_of_the_images_volume() {
+fn a_mount_overrides_the_images_volume() {
     let memory = Mount {
         kind: MountKind::Tmpfs { size_bytes: 0, mode: 0, options: Vec::new() },
         target: "/data/".to_owned(),
