@@ -1,4 +1,4 @@
-//! What a person has told Raspberry Pi Imager. It leaves a script on the card, which is read and never run.
+//! Settings from Raspberry Pi Imager. Its script on the SD card is parsed and never executed.
 
 use toml::{Table, Value};
 
@@ -8,8 +8,8 @@ use crate::{BoardConfig, Config, WifiConfig};
 const PROGRAM: &str = "/usr/lib/raspberrypi-sys-mods/imager_custom ";
 
 impl Config {
-    /// Takes the host name and the wireless network of Imager's `firstrun.sh`, unless it has its own. Returns
-    /// what cannot be used.
+    /// Fills in an unset hostname and Wi-Fi network from Imager's `firstrun.sh`. Returns warnings
+    /// for unusable settings.
     pub fn complete_by_imager(&mut self, script: &str) -> Vec<String> {
         let mut problems = Vec::new();
         for call in script.lines().filter_map(|line| line.trim().strip_prefix(PROGRAM)) {
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_board_has_the_name_and_the_network_that_imager_was_told() {
+    fn the_hostname_and_wifi_network_come_from_imager() {
         let key = "ab".repeat(32);
         for ssid in [r#"'Ann'"'"'s home'"#, r"'Ann'\''s home'"] {
             let mut config = Config::default();
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cards_own_settings_count_and_no_password_is_repeated() {
+    fn bramble_toml_takes_precedence_and_warnings_omit_passwords() {
         let (mut config, _) = Config::read_lenient("[board]\nhostname = \"attic\"\n");
         let problems = config.complete_by_imager(&script("'home' 'short' ''"));
         assert_eq!(
@@ -127,7 +127,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_script_is_taken_or_left(wlan in r#"[-h '"\\aé]{0,40}"#) {
+        fn arbitrary_scripts_never_give_an_invalid_ssid(wlan in r#"[-h '"\\aé]{0,40}"#) {
             let mut config = Config::default();
             config.complete_by_imager(&script(&wlan));
             proptest::prop_assert!(config.wifi.is_none_or(|wifi| (1..=32).contains(&wifi.ssid.len())));

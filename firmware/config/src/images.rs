@@ -1,4 +1,4 @@
-//! `[images]`: how registries are reached.
+//! `[images]`: registry access.
 
 use std::{fmt, path::PathBuf};
 
@@ -13,17 +13,16 @@ pub struct ImagesConfig {
     /// Registries that may use unverified TLS or HTTP, `host` or `host:port` each.
     #[serde(deserialize_with = "registries")]
     pub insecure_registries: Vec<String>,
-    /// Asked before Docker Hub: `https://host[:port]` each.
+    /// Mirrors that are tried before Docker Hub: `https://host[:port]` each.
     #[serde(deserialize_with = "mirrors")]
     pub mirrors: Vec<String>,
-    /// The PEM file of an authority that signed registries' certificates, beside those that browsers
-    /// trust.
+    /// The PEM file of a CA to trust for registries, in addition to the public CAs.
     pub ca: Option<PathBuf>,
-    /// Who leads to registries and to what builds download, where the home has no way out of its own:
+    /// The proxy for registries and build downloads, on a LAN without direct internet access:
     /// `http://[user:password@]host:port`.
     #[serde(deserialize_with = "proxy")]
     pub proxy: Option<String>,
-    /// What is reached without it: names, `.domains`, addresses, subnets.
+    /// Hosts that bypass the proxy: names, `.domains`, addresses, subnets.
     pub no_proxy: Vec<String>,
     /// The limit for the unpacked layers of one image, in bytes.
     #[serde(deserialize_with = "size")]

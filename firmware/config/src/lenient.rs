@@ -1,8 +1,7 @@
-//! What is sound in a file that may hold anything.
+//! Recovers the valid settings from an arbitrary file.
 //!
-//! First the text becomes settings: by the TOML parser if it takes the text whole, line by line if
-//! not. Then every setting is tried alone against the very types that the strict reader uses, so
-//! that there is one description of what is sound.
+//! The file is parsed as TOML, or line by line if that fails. Each setting is then deserialized
+//! alone into the strict reader's types, so that validity is defined in one place.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +14,14 @@ use super::{
     text::Text,
 };
 
-/// Bytes of a file that are looked at. Nobody's settings are longer.
+/// The maximum number of bytes that are parsed. No real configuration is longer.
 const TEXT_MAX: usize = 64 * 1_024;
 /// Lines that a single value may span when the text is read line by line, and has few problems.
 const VALUE_LINES_MAX: usize = 64;
-/// Problems that are told. Whoever has more had another file in mind.
+/// The maximum number of reported problems. More suggest that this is the wrong file.
 const PROBLEMS_MAX: usize = 16;
 
-/// Settings as they stand in the file, and where.
+/// Unvalidated settings and their line numbers.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Settings {
     table: Table,
@@ -40,7 +39,7 @@ impl Settings {
     }
 }
 
-/// Takes the settings out of a text, and tells which lines are none.
+/// Parses the settings, and reports the lines with syntax errors.
 pub(super) fn gather(decoded: &Text) -> (Settings, Vec<String>) {
     let mut problems: Vec<_> = decoded.warnings.iter().map(ToString::to_string).collect();
     let text = &decoded.toml;
@@ -59,7 +58,7 @@ pub(super) fn gather(decoded: &Text) -> (Settings, Vec<String>) {
     (settings, curbed(problems))
 }
 
-/// Makes a configuration of those settings that are sound, and tells which are not.
+/// Builds a configuration from the valid settings, and reports the invalid ones.
 pub(super) fn sift(settings: Settings) -> (Config, Vec<String>) {
     let Settings { table, lines } = settings;
     // By line, then in no particular order.
@@ -90,7 +89,7 @@ pub(super) fn sift(settings: Settings) -> (Config, Vec<String>) {
         }
         sound.insert(section, kept.into());
     }
-    // Each part was tried; together they are as sound, for no part knows of another.
+    // Settings deserialize independently, so valid ones are also valid together.
     let config = Config::deserialize(Value::Table(sound)).unwrap_or_else(|error| {
         problems.push((0, discreet(error.message())));
         Config::default()
@@ -103,8 +102,7 @@ pub(super) fn sift(settings: Settings) -> (Config, Vec<String>) {
     (config, curbed(told.collect()))
 }
 
-/// What of a value is sound, and what is wrong with the rest. A list or a table may be sound in
-/// parts.
+/// The valid part of a value, and the error for the rest. Lists and tables can be partly valid.
 fn sound_part(path: &[&str], value: Value) -> (Option<Value>, Option<String>) {
     let Err(error) = tried(nested(path, value.clone())) else { return (Some(value), None) };
     match value {
@@ -128,7 +126,7 @@ fn sound_part(path: &[&str], value: Value) -> (Option<Value>, Option<String>) {
     }
 }
 
-/// Whether the strict reader takes the settings; what it says otherwise.
+/// Validates settings with the strict reader.
 fn tried(settings: Table) -> Result<(), String> {
     match Config::deserialize(Value::Table(settings)) {
         Ok(_) => Ok(()),
@@ -157,11 +155,11 @@ fn key_lines(text: &str, table: &DeTable<'_>) -> BTreeMap<String, usize> {
     lines
 }
 
-/// Reads a text that is not TOML as a whole: each line (or value of several lines) for itself.
+/// Parses invalid TOML one line, or one multi-line value, at a time.
 fn by_lines(text: &str, decoded: &Text, problems: &mut Vec<String>) -> Settings {
     let lines: Vec<&str> = text.lines().map(|line| line.trim_end_matches('\r')).collect();
     let mut settings = Settings::default();
-    // The section that the line is in; none below a heading that nobody understands.
+    // The current section; `None` after an invalid header.
     let mut section: Option<Vec<String>> = Some(Vec::new());
     let mut index = 0;
     while let Some(line) = lines.get(index) {
@@ -190,7 +188,7 @@ fn by_lines(text: &str, decoded: &Text, problems: &mut Vec<String>) -> Settings 
             problems.push(format!("line {number}: ignored because its section header is invalid"));
             continue;
         };
-        // To look for ends that are not there takes long.
+        // Searching for the end of unterminated values is slow.
         let most = if problems.len() < PROBLEMS_MAX { VALUE_LINES_MAX } else { 1 };
         let (entry, taken) = match entry(&lines[index - 1..], most) {
             Ok(found) => found,
@@ -229,7 +227,8 @@ pub fn heading(line: &str) -> Option<Vec<String>> {
     Some(path)
 }
 
-/// The setting that begins with the first of `lines`, and how many lines it takes: `most` of them.
+/// Parses the setting at the start of `lines`. Also returns its line count, which is at most
+/// `most`.
 fn entry(lines: &[&str], most: usize) -> Result<(Table, usize), String> {
     let first = lines[0];
     let message = match first.parse::<Table>() {
@@ -247,7 +246,7 @@ fn entry(lines: &[&str], most: usize) -> Result<(Table, usize), String> {
     Err(message)
 }
 
-/// What a person who wrote `line` should know.
+/// The error message for an invalid line.
 fn advice(line: &str, message: String) -> String {
     match line.contains('=') {
         true => message,
@@ -260,7 +259,7 @@ fn path_table(path: &[String], inner: Table) -> Table {
     nested(&names, inner.into())
 }
 
-/// Adds what `from` says to `into`, whose own word counts.
+/// Merges `from` into `into`, keeping existing values.
 fn merge(into: &mut Table, from: Table, is_repeated: &mut bool) {
     for (key, value) in from {
         match (into.get_mut(&key), value) {

@@ -1,11 +1,11 @@
-//! `bramble.toml`: what a person may say about a board before it boots.
+//! `bramble.toml`: a node's boot-time configuration.
 //!
-//! This crate owns the file's words: what a board understands, and what whoever writes the file for it
-//! may write. The template is what a new card says.
+//! This crate owns the file's schema, for nodes and for the tools that write it, and the template
+//! that a new SD card contains.
 //!
-//! Read in two ways. `bramble daemon` on a machine that a person administers is strict: a setting
-//! it does not know is an error, before anything starts. The appliance is lenient: whatever is
-//! wrong in the file, the board boots with what is sound in it and tells the rest as problems.
+//! There are two readers. On a Linux host, `bramble daemon` is strict: an unknown setting is an
+//! error before anything starts. The appliance is lenient: it always boots, using the valid
+//! settings and reporting the others as health warnings.
 
 #![forbid(unsafe_code)]
 
@@ -37,35 +37,35 @@ use soundness::{api_address, hostname, locate, mqtt_url};
 use text::Text;
 pub use text::{SyntaxError, parse_file};
 
-/// What the file says when nobody has said anything yet.
+/// The initial file, with every setting commented out.
 pub const TEMPLATE: &str = include_str!("bramble.toml");
 /// Docker's own port for its API over TLS.
 pub const API_PORT: u16 = 2376;
-/// What to know of a card that does not say which cluster its board belongs to.
+/// The warning for an SD card without a cluster key or join token.
 pub const NO_CLUSTER: &str = "[cluster] key: no key or token is set, so the node waits for approval on the dashboard; set \
      a key with `bramble card DEVICE --key`";
 
-/// The settings of one board. Everything has a default; an empty file is a sound one.
+/// A node's settings. All have defaults, so an empty file is valid.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// The board itself.
+    /// Identity and hardware.
     pub board: BoardConfig,
-    /// Which cluster it belongs to.
+    /// Cluster membership.
     pub cluster: ClusterConfig,
-    /// Its address.
+    /// IP configuration.
     pub network: NetworkConfig,
-    /// The wireless network it uses; absent means none.
+    /// The Wi-Fi network, if any.
     pub wifi: Option<WifiConfig>,
-    /// The API, for computers that are no boards.
+    /// The remote API.
     pub api: ApiConfig,
-    /// How registries are reached.
+    /// Registry access.
     pub images: ImagesConfig,
-    /// Where it reports to; absent means nowhere.
+    /// MQTT telemetry; disabled if absent.
     pub mqtt: Option<MqttConfig>,
-    /// Whom it asks what time it is.
+    /// Time servers.
     pub time: TimeConfig,
-    /// Who may use the cluster from any computer.
+    /// The admin password.
     pub owner: OwnerConfig,
 }
 
@@ -73,14 +73,14 @@ pub struct Config {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct BoardConfig {
-    /// Its host name; by default the one the system has.
+    /// The hostname; defaults to the system's.
     #[serde(deserialize_with = "hostname")]
     pub hostname: Option<String>,
     /// Labels for placement (`engine.labels.*` in a constraint).
     pub labels: BTreeMap<String, String>,
-    /// The interfaces it looks for other boards on; by default every physical one.
+    /// The interfaces for node discovery; defaults to all physical ones.
     pub interfaces: Vec<String>,
-    /// The address and port it listens at for other boards.
+    /// The listen address for connections from other nodes.
     pub listen: Option<SocketAddr>,
     /// Device tree overlays of an appliance, each `NAME` or `NAME,PARAMETERS`.
     #[serde(deserialize_with = "boot::overlays")]
@@ -94,18 +94,19 @@ pub struct BoardConfig {
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterConfig {
-    /// 32 random bytes as 64 hexadecimal digits; boards with equal keys are one cluster.
+    /// 32 random bytes as 64 hexadecimal digits. Nodes with the same key form a cluster.
     pub key: Option<ClusterKey>,
     /// A token from `bramble cluster join-token`, to join over a routed network.
     pub token: Option<String>,
     /// Where to present the token: any manager's address.
     pub join: Vec<SocketAddr>,
-    /// Whether, with neither key nor token, it asks a cluster's owner to let it in. By default a card does.
+    /// Whether a node without a key or token requests approval to join. An appliance does by
+    /// default.
     pub ask: Option<bool>,
 }
 
 impl ClusterConfig {
-    /// Whether it says which cluster the board belongs to.
+    /// Whether a key or a token is set.
     pub fn names_one(&self) -> bool {
         self.key.is_some() || self.token.is_some()
     }
@@ -121,7 +122,7 @@ impl fmt::Debug for ClusterConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ApiConfig {
-    /// Where computers that are no boards reach the API, if they have an access; `None` is nowhere.
+    /// The listen address for clients with credentials; `None` disables the remote API.
     #[serde(deserialize_with = "api_address")]
     pub listen: Option<SocketAddr>,
 }
@@ -139,31 +140,31 @@ pub struct MqttConfig {
     /// `mqtt://host[:port]` or `mqtts://host[:port]`.
     #[serde(deserialize_with = "mqtt_url")]
     pub url: String,
-    /// Who logs in.
+    /// The user name for the broker.
     pub username: Option<String>,
-    /// With what password.
+    /// The password for the broker.
     pub password: Option<String>,
-    /// The PEM file of the authority that signed the broker's certificate; by default those that
-    /// browsers trust.
+    /// The PEM file of the broker's CA; defaults to the public CAs.
     pub ca: Option<PathBuf>,
-    /// Whether whoever may write to the broker may command the cluster.
+    /// Whether to accept commands from any client that can publish to the broker.
     pub commands: bool,
-    /// Who runs the broker, if `url` names none.
+    /// A managed broker, as an alternative to `url`.
     pub broker: Option<Broker>,
-    /// The address of the newest update of the boards' system.
+    /// The URL of the latest OS update.
     pub updates: Option<String>,
 }
 
-/// Who runs the broker.
+/// A managed MQTT broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Broker {
-    /// The cluster, as a service.
+    /// Runs as a cluster service.
     Builtin,
 }
 
 impl MqttConfig {
-    /// Leads to the cluster's own broker, if it is to have one; says why it cannot.
+    /// Points `url` at the built-in broker if that is enabled. Returns the reason if it is
+    /// unusable.
     fn settle_broker(&mut self) -> Option<&'static str> {
         self.broker?;
         let is_word = |it: &Option<String>| {
@@ -206,7 +207,7 @@ impl fmt::Debug for ClusterKey {
     }
 }
 
-/// The text is not a cluster key. The text itself is not in the message: it may be nearly a key.
+/// An invalid cluster key. The message omits the input, which may be a mistyped key.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "invalid cluster key: expected 64 hexadecimal digits, got {length} characters; generate one \
@@ -234,26 +235,26 @@ pub enum ReadConfigError {
     /// The file cannot be read.
     #[error("cannot read {path}")]
     Read {
-        /// Which.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// The file says something that Bramble does not know or cannot take.
+    /// The file has an unknown or invalid setting.
     #[error("{path}: {message}")]
     Parse {
-        /// Which.
+        /// The file's path.
         path: PathBuf,
-        /// Where and what, without the line itself: it may hold a secret.
+        /// The location and cause. Omits the line's text, which may contain a secret.
         message: String,
     },
-    /// Two settings contradict each other, or one lacks another.
+    /// Settings conflict, or a required one is missing.
     #[error("{path}: {message}")]
     Invalid {
-        /// Which.
+        /// The file's path.
         path: PathBuf,
-        /// What.
+        /// The cause.
         message: String,
     },
 }
@@ -262,8 +263,8 @@ impl Config {
     /// Reads the file at `path`.
     ///
     /// # Errors
-    /// If it cannot be read, has an unknown key, or a value that cannot be; the error names the
-    /// key and the line, never the value.
+    /// If it is unreadable, or has an unknown key or an invalid value. The error names the key and
+    /// the line, never the value.
     pub fn read(path: &Path) -> Result<Self, ReadConfigError> {
         let file = std::fs::read(path)
             .map_err(|source| ReadConfigError::Read { path: path.to_owned(), source })?;
@@ -289,8 +290,7 @@ impl Config {
         (config, problems)
     }
 
-    /// Drops what cannot be used because of what else is said or left out, and tells what that was.
-    /// What is left contradicts nothing.
+    /// Drops and reports conflicting or incomplete settings, leaving a consistent configuration.
     fn settle(&mut self) -> Vec<String> {
         let mut problems = Vec::new();
         let cluster = &mut self.cluster;

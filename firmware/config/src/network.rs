@@ -1,4 +1,4 @@
-//! `[network]`, `[wifi]` and `[time]`: how a board reaches the others and learns what time it is.
+//! `[network]`, `[wifi]` and `[time]`: connectivity and time synchronization.
 
 use std::{
     fmt,
@@ -14,42 +14,42 @@ use super::soundness::{country, interface, passphrase, servers, ssid, vlan};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NetworkConfig {
-    /// Where the address comes from. By default from the router, or from `address` if there is one.
+    /// The addressing method. Defaults to static if `address` is set, and otherwise to DHCP.
     pub method: Option<Method>,
-    /// The board's own address.
+    /// The static address.
     pub address: Option<Prefixed>,
-    /// The router's.
+    /// The default gateway.
     pub gateway: Option<Ipv4Addr>,
-    /// Name servers, in place of those that the router names.
+    /// DNS servers, which override those from DHCP.
     pub dns: Vec<IpAddr>,
-    /// The interface that is used; by default the first with a cable.
+    /// The uplink interface; defaults to the first with a carrier.
     #[serde(deserialize_with = "interface")]
     pub interface: Option<String>,
-    /// The tagged virtual network that the board is in.
+    /// The 802.1Q VLAN ID.
     #[serde(deserialize_with = "vlan")]
     pub vlan: Option<u16>,
-    /// The address that always one board of the cluster has. Only a cluster that has none yet takes it.
+    /// The cluster's floating IP. Applies only if the cluster has none yet.
     pub address_shared: Option<Ipv4Addr>,
 }
 
-/// Where a board's address comes from.
+/// How a node gets its address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Method {
-    /// From the router.
+    /// From a DHCP server.
     Dhcp,
     /// From the configuration.
     Static,
 }
 
 impl NetworkConfig {
-    /// Where the address comes from, all told. When it is [`Method::Static`] there is an address.
+    /// The effective method. [`Method::Static`] implies that `address` is set.
     pub fn method(&self) -> Method {
         let by_default = if self.address.is_some() { Method::Static } else { Method::Dhcp };
         self.method.unwrap_or(by_default)
     }
 
-    /// Drops what cannot be used because of what else is said, and tells what that was.
+    /// Drops and reports conflicting or incomplete settings.
     pub(super) fn settle(&mut self) -> Vec<String> {
         let mut problems = Vec::new();
         if self.method == Some(Method::Static) && self.address.is_none() {
@@ -89,7 +89,7 @@ impl NetworkConfig {
 pub struct Prefixed {
     /// The address.
     pub address: Ipv4Addr,
-    /// Bits of it that name the network, 1 to 32.
+    /// The prefix length, 1 to 32.
     pub prefix: u8,
 }
 
@@ -100,7 +100,7 @@ impl Prefixed {
         other != self.address && (other.to_bits() ^ self.address.to_bits()) & mask == 0
     }
 
-    /// Whether a host can have this address: it is no group's, and not its network's first or last.
+    /// Whether this is a host address, and not a multicast, network or broadcast address.
     fn is_a_hosts(self) -> bool {
         let host_bits = 32 - u32::from(self.prefix);
         let host = self.address.to_bits() & !(u32::MAX << host_bits);
@@ -125,7 +125,7 @@ impl FromStr for Prefixed {
         let address = address.parse().map_err(|_| ParsePrefixedError)?;
         let prefix = prefix.parse().map_err(|_| ParsePrefixedError)?;
         let prefixed = Self { address, prefix };
-        // The prefix first: the rest reckons with it.
+        // Check the prefix first, because `is_a_hosts` shifts by it.
         if (1..=32).contains(&prefix) && prefixed.is_a_hosts() {
             Ok(prefixed)
         } else {
@@ -153,7 +153,7 @@ pub struct WifiConfig {
     /// one the network is open.
     #[serde(deserialize_with = "passphrase")]
     pub password: Option<String>,
-    /// The country, by two letters: it says which channels are allowed.
+    /// The two-letter country code, which determines the allowed channels.
     #[serde(deserialize_with = "country")]
     pub country: Option<String>,
     /// Whether the network does not announce its name.

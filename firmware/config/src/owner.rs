@@ -1,4 +1,4 @@
-//! `[owner]`: who may use the cluster from any computer.
+//! `[owner]`: the admin password.
 
 use std::{fmt, ops::Range};
 
@@ -15,7 +15,7 @@ use super::{
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct OwnerConfig {
-    /// The password that lets any computer use the cluster, or what the board has put in its place.
+    /// The admin password, or the hash that the node has replaced it with.
     #[serde(deserialize_with = "password")]
     pub password: Option<OwnerPassword>,
 }
@@ -25,7 +25,7 @@ pub struct OwnerConfig {
 pub struct OwnerPassword(String);
 
 impl OwnerPassword {
-    /// As it stands in the file.
+    /// The value as written in the file.
     pub fn text(&self) -> &str {
         &self.0
     }

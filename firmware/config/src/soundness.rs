@@ -1,4 +1,4 @@
-//! What makes a single value sound, and how an unsound one is told of: never by repeating it.
+//! Validates individual values. Error messages never contain the value.
 
 use std::net::SocketAddr;
 
@@ -7,10 +7,10 @@ use serde::{Deserialize, Deserializer, de::Error};
 pub(crate) const BACKSLASH: &str = "a backslash in double quotes starts an escape sequence: put \
      the value in single quotes, 'like\\this'";
 
-/// Bytes that a key may have to be repeated in a message. A longer one is rather a slip: a secret
-/// on the wrong side of the equals sign.
+/// The longest key that a message quotes. A longer one may be a secret on the wrong side of the
+/// equals sign.
 const KEY_SHOWN_MAX: usize = 24;
-/// Bytes of an interface's name, by the kernel.
+/// The kernel's length limit for interface names.
 const INTERFACE_MAX: usize = 15;
 
 pub(super) fn hostname<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
@@ -83,7 +83,7 @@ pub(super) fn proxy<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>
     )
 }
 
-/// An address with a port; `off` is none.
+/// An address with a port; `off` gives `None`.
 pub(super) fn api_address<'de, D: Deserializer<'de>>(
     from: D,
 ) -> Result<Option<SocketAddr>, D::Error> {
@@ -162,7 +162,7 @@ fn is_mqtt_url(url: &str) -> bool {
 /// A host, with or without a port.
 fn is_place(rest: &str) -> bool {
     let (host, port) = match rest.rsplit_once(':') {
-        // The colons of an IPv6 address stand in brackets.
+        // The colons of an IPv6 address are inside brackets.
         Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
         _ => (rest, None),
     };
@@ -177,13 +177,13 @@ fn is_server(name: &str) -> bool {
     is_domain(name) || name.parse::<std::net::IpAddr>().is_ok()
 }
 
-/// A host's name with its domain, or an IPv4 address.
+/// Whether this is a domain name or an IPv4 address.
 fn is_domain(name: &str) -> bool {
     let is_sound = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
     (1..=253).contains(&name.len()) && name.bytes().all(is_sound) && !name.starts_with(['-', '.'])
 }
 
-/// Says where in `text` the parser stopped. `toml`'s own display quotes the line, secrets and all.
+/// Formats a parse error with its line number. `toml`'s own display would quote secrets.
 pub(super) fn locate(text: &str, error: &toml::de::Error) -> String {
     let message = discreet(error.message());
     match error.span() {
@@ -198,8 +198,8 @@ pub(super) fn line_at(text: &str, offset: usize) -> usize {
     before.iter().filter(|byte| **byte == b'\n').count() + 1
 }
 
-/// A parser's message without the value that it complains of: `invalid type: string "hunter2",
-/// expected a boolean`.
+/// Redacts the value from a parser message such as `invalid type: string "hunter2", expected a
+/// boolean`.
 pub(super) fn discreet(message: &str) -> String {
     let message = message.trim();
     for beginning in ["invalid type: ", "invalid value: "] {

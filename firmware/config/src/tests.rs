@@ -13,19 +13,19 @@ fn key() -> String {
 }
 
 #[test]
-fn an_empty_file_is_sound() {
+fn an_empty_file_is_valid() {
     assert_eq!(read(""), Ok(Config::default()));
 }
 
 #[test]
-fn the_template_says_nothing_yet() {
+fn the_template_gives_the_defaults() {
     assert_eq!(read(TEMPLATE), Ok(Config::default()));
     assert_eq!(Config::read_lenient(TEMPLATE), (Config::default(), Vec::new()));
 }
 
-/// Every setting that the template explains is one, and its example is sound.
+/// Every setting in the template exists and has a valid example.
 #[test]
-fn the_template_is_sound_without_its_comment_signs() {
+fn the_uncommented_template_is_valid() {
     let is_setting = |line: &str| {
         line.strip_prefix('#').is_some_and(|rest| {
             rest.starts_with(|first: char| first.is_ascii_lowercase()) && rest.contains(" = ")
@@ -117,7 +117,7 @@ fn bad_values_are_refused() {
 }
 
 #[test]
-fn good_values_are_taken() {
+fn valid_values_are_accepted() {
     for text in [
         "[network]\naddress = \"10.0.0.2/31\"\ngateway = \"10.0.0.3\"",
         "[network]\nmethod = \"dhcp\"\ndns = [\"1.1.1.1\", \"2606:4700::1111\"]\nvlan = 4094",
@@ -146,7 +146,7 @@ fn secrets_are_not_shown_by_debug() {
 }
 
 #[test]
-fn what_is_sound_is_used_and_the_rest_is_told_by_line_and_key() {
+fn valid_settings_are_used_and_others_reported_by_line_and_key() {
     let text = format!(
         "[board]\nhostname = \"pi 1\"\nlabels = {{ room = \"attic\", floor = 3 }}\ncolour = \"red\"\n\
          [cluster]\nkey = \"{}\"\n[network]\nvlan = \"ten\"\ndns = [\"1.1.1.1\", \"x\"]\n\
@@ -240,7 +240,7 @@ fn an_endless_file_is_read_up_to_a_bound() {
 }
 
 #[test]
-fn the_owners_password_gives_way_to_its_hash_and_nothing_else_changes() {
+fn the_hash_replaces_only_the_admin_password() {
     let text =
         "[owner] # me\r\npassword = 'open sesame' # secret\r\n[board]\r\nhostname = \"a\"\r\n";
     let expected = text.replace("'open sesame'", "\"hash:1\"");
@@ -250,7 +250,7 @@ fn the_owners_password_gives_way_to_its_hash_and_nothing_else_changes() {
     }
 }
 
-/// Settles to the same thing again: what is sound stays sound.
+/// Whether another `settle` changes nothing.
 fn is_settled(config: &Config) -> bool {
     let mut again = config.clone();
     again.settle().is_empty() && again == *config
@@ -282,7 +282,7 @@ proptest! {
 }
 
 #[test]
-fn the_api_listens_at_dockers_port_elsewhere_or_nowhere() {
+fn the_api_address_has_a_default_and_can_be_changed_or_disabled() {
     let read = |text: &str| Config::read_lenient(text);
     let usual = "0.0.0.0:2376".parse().ok();
     assert_eq!(read("").0.api.listen, usual);
@@ -294,7 +294,7 @@ fn the_api_listens_at_dockers_port_elsewhere_or_nowhere() {
 }
 
 #[test]
-fn the_clusters_own_broker_is_never_open_to_anybody() {
+fn the_builtin_broker_requires_credentials() {
     let open = "[mqtt]\nbroker = \"builtin\"\nusername = \"home\"\n";
     assert!(
         read(open).expect_err("it has no password").contains("requires `username` and `password`")
