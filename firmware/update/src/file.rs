@@ -1,7 +1,7 @@
 //! The update file: `MAGIC`, two lengths, the header, its signature, and the compressed slot.
 //!
-//! The signature covers the header, and the header names the digests of what follows: so it is
-//! known who made an update before a byte of it is written, and what was written afterwards.
+//! The signature covers the header, which contains the payload's digests. An update is therefore
+//! authenticated before anything is written, and its content is verified afterwards.
 
 use std::io::{self, Read, Write};
 
@@ -11,27 +11,27 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::trust::{Trust, TrustError};
 
-/// What an update file begins with; the number is the format's.
+/// The magic bytes, which include the format version.
 const MAGIC: &[u8; 8] = b"BRMBUP1\n";
-/// Bytes of a header, at most.
+/// The maximum header size.
 const HEADER_BYTES_MAX: u32 = 4096;
-/// Bytes of a signature, at most.
+/// The maximum signature size.
 const SIGNATURE_BYTES_MAX: u32 = 1024;
 
-/// What an update is. Fields that are not known are left alone: a later firmware may add some.
+/// An update's metadata. Unknown fields are ignored, so that later firmware can add some.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// The boards that it is for: `rpi`, `qemu-arm64`, `qemu-x86_64`.
+    /// The target hardware: `rpi`, `qemu-arm64` or `qemu-x86_64`.
     pub board: String,
     /// The firmware's version.
     pub version: Version,
-    /// Grows with each update that is published.
+    /// Increases with each published update.
     pub counter: u64,
     /// How the slot is compressed.
     pub compression: Compression,
-    /// The slot as it is on the card.
+    /// The uncompressed slot image.
     pub slot: Content,
-    /// The slot as it is in the file.
+    /// The compressed payload.
     pub body: Content,
 }
 
@@ -39,16 +39,16 @@ pub struct Header {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Compression {
-    /// RFC 1952. Most of a slot is compressed already, and this takes 32 KiB to undo.
+    /// RFC 1952. Most of a slot is already compressed, and gzip needs only a 32 KiB window.
     Gzip,
 }
 
-/// Bytes by their number and digest.
+/// The size and digest of some data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Content {
-    /// How many.
+    /// The size.
     pub bytes: u64,
-    /// Their SHA-256.
+    /// The SHA-256 digest.
     #[serde(serialize_with = "write_digest", deserialize_with = "read_digest")]
     pub sha256: Digest,
 }
@@ -62,40 +62,40 @@ fn read_digest<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Digest, D::
     format!("sha256:{hex}").parse().map_err(de::Error::custom)
 }
 
-/// The beginning of a file is not that of an update that may be installed.
+/// An update's header is invalid or untrusted.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadHeadError {
-    /// It ends too early, or cannot be read.
+    /// The file is truncated or unreadable.
     #[error("cannot read the update: the file is truncated")]
     Read(#[source] io::Error),
-    /// It is something else.
+    /// The file is not an update.
     #[error("this is not a Bramble update file (*.bup)")]
     Magic,
-    /// A length is beyond reason.
+    /// A length exceeds its limit.
     #[error("the update is corrupt: its header has {0} bytes and its signature has {1}")]
     Length(u32, u32),
-    /// Nobody we trust signed it.
+    /// No trusted key signed the header.
     #[error(transparent)]
     Trust(TrustError),
-    /// The header is not understood.
+    /// The header could not be parsed.
     #[error("unsupported update header: an intermediate version may have to be installed first")]
     Header(#[source] serde_json::Error),
 }
 
-/// Reads a file up to its body, and believes nothing that is not signed.
+/// Reads a file up to its body, verifying the signature before parsing the header.
 ///
 /// # Errors
-/// If it is no update, or nobody signed it whom we trust.
+/// If the file is not an update, or no trusted key signed it.
 pub fn read_head(file: &mut dyn Read, trust: &Trust) -> Result<Header, ReadHeadError> {
     let (header, signature) = split_head(file)?;
     trust.verify(&signed_bytes(&header), &signature).map_err(ReadHeadError::Trust)?;
     serde_json::from_slice(&header).map_err(ReadHeadError::Header)
 }
 
-/// Reads what a file claims to be. Only for telling people: nothing of it is verified.
+/// Reads the header without verifying it. Use the result only for display.
 ///
 /// # Errors
-/// If it is no update.
+/// If the file is not an update.
 pub fn peek_head(file: &mut dyn Read) -> Result<Header, ReadHeadError> {
     let (header, _) = split_head(file)?;
     serde_json::from_slice(&header).map_err(ReadHeadError::Header)
@@ -125,7 +125,7 @@ fn split_head(file: &mut dyn Read) -> Result<(Vec<u8>, String), ReadHeadError> {
     Ok((header, String::from_utf8_lossy(&signature).into_owned()))
 }
 
-/// What is signed of a header: its bytes, and what they are.
+/// The message to sign: the header, prefixed with the magic bytes for domain separation.
 pub fn signed_bytes(header: &[u8]) -> Vec<u8> {
     [MAGIC.as_slice(), header].concat()
 }

@@ -1,15 +1,15 @@
-//! The update file: a system for a slot of the card, and who made it.
+//! OS update files: a signed image for an A/B slot.
 //!
-//! This crate owns the file's format, because more than boards read it: the builder of images writes
-//! it, and any computer sends it. How a board installs one is `host`'s.
+//! The format has its own crate because the image builder writes it and the CLI uploads it.
+//! Installation is in `host`.
 //!
 //! # Terms
 //! - **update file**: a signed [`Header`] and the compressed bytes of a slot.
-//! - **trust**: the keys whose signature makes an update acceptable, [`Trust`].
+//! - **trust**: the public keys that may sign updates, [`Trust`].
 //!
 //! # Invariants
-//! - Nothing here needs an operating system of its own: it compiles for any.
-//! - [`read_head`] returns nothing that was not signed; what [`peek_head`] returns is only for telling.
+//! - The crate compiles for any operating system.
+//! - [`read_head`] returns only signed data. The result of [`peek_head`] is for display only.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! Whose updates are accepted.
+//! The trusted update signing keys.
 
 use std::{
     fs, io,
@@ -7,40 +7,40 @@ use std::{
 
 use minisign_verify::{PublicKey, Signature};
 
-/// Keys that are read, at most: the current one, the recovery one, and their successors.
+/// The maximum number of keys: enough for the current key, the recovery key and their successors.
 const KEYS_MAX: usize = 8;
-/// Bytes of a key file, at most.
+/// The maximum size of a key file.
 const KEY_BYTES_MAX: u64 = 1024;
 
-/// The keys cannot be used, or none of them made a signature.
+/// Key loading or signature verification failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustError {
-    /// They cannot be read.
+    /// The keys could not be read.
     #[error("cannot read {}", .0.display())]
     Read(PathBuf, #[source] io::Error),
     /// One of the files is not a key.
     #[error("{} is not a minisign public key", .0.display())]
     Key(PathBuf, #[source] minisign_verify::Error),
-    /// There are none.
+    /// The directory contains no key.
     #[error("{} contains no public key: this OS image cannot accept updates", .0.display())]
     NoKeys(PathBuf),
     /// The signature is not in minisign's format.
     #[error("the update's signature is malformed")]
     Signature(#[source] minisign_verify::Error),
-    /// The signature was made by another key, or for something else.
+    /// The signature is from an untrusted key, or does not match the data.
     #[error("the update is not signed by a key that this node trusts")]
     Untrusted,
 }
 
-/// The keys whose signature makes an update acceptable.
+/// The public keys that may sign updates.
 #[derive(Debug, Clone)]
 pub struct Trust(Vec<PublicKey>);
 
 impl Trust {
-    /// Reads every `*.pub` of a folder.
+    /// Reads every `*.pub` in a directory.
     ///
     /// # Errors
-    /// If there is none, or one cannot be used.
+    /// If there is none, or one is unreadable or invalid.
     pub fn read(folder: &Path) -> Result<Self, TrustError> {
         let read = |error| TrustError::Read(folder.to_owned(), error);
         let mut files: Vec<PathBuf> = fs::read_dir(folder)
