@@ -1,10 +1,11 @@
-//! Where the firmware's memory comes from: small blocks from dlmalloc, large ones from the C library.
+//! The global allocator: dlmalloc for small blocks, and the C library for large ones.
 //!
-//! musl's allocator maps and unmaps pages all the time, which a starting container and the planner wait for.
-//! dlmalloc keeps no pages for threads or sizes, as the fastest do. It is given one range of addresses that grows and
-//! shrinks at its end: of mappings that the kernel places, each below the last, it would give none back.
+//! musl's allocator constantly maps and unmaps pages, which slows container starts and the planner.
+//! Unlike the fastest allocators, dlmalloc caches no pages per thread or size class. It gets one
+//! address range that grows and shrinks at its end, because it would never release separate
+//! mappings, which the kernel places top-down.
 //!
-//! A process with several threads must not allocate between `fork` and `exec`.
+//! A multi-threaded process must not allocate between `fork` and `exec`.
 
 use std::{
     alloc::{GlobalAlloc, Layout, System},
@@ -16,11 +17,11 @@ use std::{
 use dlmalloc::Dlmalloc;
 use nix::libc;
 
-/// Larger blocks go back to the kernel as soon as they are free, wherever they lie.
+/// Larger blocks return to the kernel as soon as they are freed, regardless of their address.
 const SMALL: usize = 32 << 10;
-/// Addresses, which cost nothing until they are used.
+/// The address space to reserve, which costs no memory until it is used.
 const RANGE: usize = 1 << if usize::BITS > 32 { 35 } else { 30 };
-/// A multiple of every board's page.
+/// A multiple of the page size on every supported board.
 const STEP: usize = 64 << 10;
 
 /// For `#[global_allocator]`.
@@ -33,11 +34,11 @@ fn small() -> MutexGuard<'static, Dlmalloc<Heap>> {
     BLOCKS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-// SAFETY: a block's size says whose it is, and each of the two keeps the contract for its own.
+// SAFETY: a block's size determines its allocator, and both allocators uphold the contract.
 unsafe impl GlobalAlloc for Allocator {
     #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: the caller's promises are handed on.
+        // SAFETY: the caller upholds the contract of the underlying allocator.
         unsafe {
             match layout.size() {
                 size @ ..=SMALL => small().malloc(size, layout.align()),
@@ -70,7 +71,7 @@ unsafe impl GlobalAlloc for Allocator {
 
     #[inline(never)]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // SAFETY: as above; a block that changes hands is copied as far as both sizes go.
+        // SAFETY: as above; a move between allocators copies only the smaller of the two sizes.
         unsafe {
             match (layout.size() <= SMALL, size <= SMALL) {
                 (true, true) => small().realloc(block, layout.size(), layout.align(), size),
@@ -88,18 +89,18 @@ unsafe impl GlobalAlloc for Allocator {
     }
 }
 
-/// The addresses that are set aside and not in use.
+/// The unused part of the reserved address range.
 struct Heap {
     end: Cell<usize>,
     limit: Cell<usize>,
 }
 
 impl Heap {
-    /// Sets a range aside: a smaller one where a process may not have so many addresses.
+    /// Reserves a range, falling back to `least` bytes if the address space is limited.
     fn reserve(&self, least: usize) -> bool {
         let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
         [RANGE, least].into_iter().filter(|bytes| *bytes >= least).any(|bytes| {
-            // SAFETY: a new mapping, where the kernel finds room.
+            // SAFETY: this creates a new mapping at an address that the kernel chooses.
             let start = unsafe { libc::mmap(null_mut(), bytes, libc::PROT_NONE, flags, -1, 0) };
             if start != libc::MAP_FAILED {
                 self.end.set(start as usize);
@@ -110,14 +111,14 @@ impl Heap {
     }
 }
 
-// SAFETY: what is handed out is mapped, and handed out again only after it was given back.
+// SAFETY: returned memory is mapped, and is reused only after it has been freed.
 unsafe impl dlmalloc::Allocator for Heap {
     fn alloc(&self, size: usize) -> (*mut u8, usize, u32) {
         if self.limit.get() - self.end.get() < size && !self.reserve(size) {
             return (null_mut(), 0, 0);
         }
         let start = self.end.get() as *mut libc::c_void;
-        // SAFETY: these addresses are ours, and unused.
+        // SAFETY: this heap has reserved the range, and it is unused.
         if unsafe { libc::mprotect(start, size, libc::PROT_READ | libc::PROT_WRITE) } != 0 {
             return (null_mut(), 0, 0);
         }
@@ -135,7 +136,7 @@ unsafe impl dlmalloc::Allocator for Heap {
 
     fn free(&self, start: *mut u8, size: usize) -> bool {
         let is_last = start as usize + size == self.end.get();
-        // SAFETY: dlmalloc has no more use for them.
+        // SAFETY: dlmalloc no longer uses this range.
         let is_free =
             is_last && unsafe { libc::madvise(start.cast(), size, libc::MADV_DONTNEED) } == 0;
         if is_free {
@@ -182,14 +183,14 @@ mod tests {
     }
 
     #[test]
-    fn what_many_small_blocks_took_is_given_back() {
+    fn freeing_many_small_blocks_shrinks_the_heap() {
         let mut blocks =
             Dlmalloc::new_with_allocator(Heap { end: Cell::new(0), limit: Cell::new(0) });
-        // SAFETY: a size, and a power of two.
+        // SAFETY: the size is not zero, and the alignment is a power of two.
         let all: Vec<_> = (0..100_000).map(|_| unsafe { blocks.malloc(200, 8) }).collect();
         let taken = |blocks: &Dlmalloc<Heap>| blocks.allocator().end.get() - all[0] as usize;
         assert!(taken(&blocks) > 20_000_000);
-        // SAFETY: each once, as it was made.
+        // SAFETY: each block is freed once, with its original layout.
         all.iter().for_each(|block| unsafe { blocks.free(*block, 200, 8) });
         assert!(taken(&blocks) <= 2 * STEP, "{}", taken(&blocks));
     }
