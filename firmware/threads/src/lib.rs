@@ -1,9 +1,10 @@
-//! How work gets onto tokio's threads.
+//! Type-erased task spawning for tokio.
 //!
-//! tokio compiles all that a task needs anew for each kind of work, and once for each of its schedulers: a kilobyte
-//! each time, four hundred times. So work is handed over in a box, and is of one kind.
+//! tokio monomorphizes its task code for each future type and each scheduler: about a kilobyte for
+//! each of four hundred instances. Boxing lets tasks share one instance.
 //!
-//! [`spawn`], [`JoinSet`] and [`spawn_blocking`] do what tokio's do, for an allocation or two more.
+//! [`spawn`], [`JoinSet`] and [`spawn_blocking`] behave like tokio's, at the cost of one or two
+//! extra allocations.
 
 #![forbid(unsafe_code)]
 
@@ -25,19 +26,19 @@ pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) 
     tokio::spawn::<Task<T>>(Box::pin(task))
 }
 
-/// Tasks that end when this is dropped.
+/// A set of tasks that are aborted on drop.
 #[derive(Debug)]
 pub struct JoinSet<T>(tokio::task::JoinSet<T>);
 
 impl<T> JoinSet<T> {
-    /// None yet.
+    /// Creates an empty set.
     pub fn new() -> Self {
         Self(tokio::task::JoinSet::new())
     }
 }
 
 impl<T: Send + 'static> JoinSet<T> {
-    /// Starts one more.
+    /// Spawns a task in the set.
     pub fn spawn(&mut self, task: impl Future<Output = T> + Send + 'static) -> AbortHandle {
         self.0.spawn::<Task<T>>(Box::pin(task))
     }
@@ -63,13 +64,13 @@ impl<T> DerefMut for JoinSet<T> {
     }
 }
 
-/// Starts what blocks or computes on a thread made for that. It goes on whether or not anybody waits.
+/// Runs blocking or CPU-bound work on the blocking pool, even if the result is never awaited.
 pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
     let work: Box<dyn FnOnce() -> Anything + Send> = Box::new(|| Box::new(work()));
     Blocking(tokio::task::spawn_blocking(work), PhantomData)
 }
 
-/// What [`spawn_blocking`] has started.
+/// The join handle that [`spawn_blocking`] returns.
 #[derive(Debug)]
 pub struct Blocking<T>(JoinHandle<Anything>, PhantomData<fn() -> T>);
 
@@ -82,7 +83,7 @@ impl<T: 'static> Future for Blocking<T> {
     }
 }
 
-/// Waits for what blocks or computes on a thread made for that. Its panic is the caller's.
+/// Awaits blocking or CPU-bound work on the blocking pool, and propagates its panic.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match spawn_blocking(work).await {
         Ok(value) => value,
@@ -93,7 +94,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 async fn pass_on<T>(error: JoinError) -> T {
     match error.try_into_panic() {
         Ok(panic) => std::panic::resume_unwind(panic),
-        // The runtime shuts down, and with it whoever waits here.
+        // The runtime is shutting down and will drop this task.
         Err(_) => std::future::pending().await,
     }
 }
@@ -105,14 +106,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn work_that_blocks_begins_though_nobody_waits_for_it() {
+    async fn blocking_work_runs_without_being_awaited() {
         let (sender, begun) = oneshot::channel();
         drop(spawn_blocking(move || sender.send(())));
         assert_eq!(begun.await, Ok(()));
     }
 
     #[tokio::test]
-    async fn who_waits_gets_the_value_or_the_panic() {
+    async fn the_caller_gets_the_value_or_the_panic() {
         let boxed: Anything = blocking(|| -> Anything { Box::new(7_u8) }).await;
         assert_eq!(boxed.downcast_ref(), Some(&7_u8));
         let panicked = spawn(blocking(|| -> u8 { panic!("on purpose") })).await;
