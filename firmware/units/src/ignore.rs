@@ -1,13 +1,13 @@
-//! `.dockerignore`: what of a context is not for the image.
+//! `.dockerignore`: excludes files from a build context.
 
 use crate::pattern::Pattern;
 
-/// What a `.dockerignore` says.
+/// The rules of a `.dockerignore` file.
 #[derive(Debug, Default)]
 pub struct Ignore(Vec<(Pattern, bool)>);
 
 impl Ignore {
-    /// Reads the file. Lines that make no sense say nothing.
+    /// Parses the file, skipping invalid lines.
     pub fn parse(text: &str) -> Self {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
@@ -30,7 +30,8 @@ impl Ignore {
         self.0.iter().any(|(pattern, is_kept)| *is_kept && pattern.may_start_with(&prefix))
     }
 
-    /// Whether a path is left out. What is in a folder that is, is too, unless a later line keeps it.
+    /// Whether a path is excluded. Excluding a directory covers its content, unless a later rule
+    /// makes an exception.
     pub fn is_ignored(&self, path: &str) -> bool {
         let ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
         let folders: Vec<&str> = ends.map(|end| &path[..end]).collect();
@@ -45,7 +46,7 @@ mod tests {
     use super::Ignore;
 
     #[test]
-    fn the_last_line_about_a_file_decides() {
+    fn the_last_matching_rule_wins() {
         let ignore =
             Ignore::parse("# comment\n*\n!src\n/src/secret/\n!src/secret/public\n**/*.o\n[");
         for (path, is_ignored) in [

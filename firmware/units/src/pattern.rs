@@ -1,7 +1,6 @@
-//! Patterns of names: `*.json` of `COPY`, `**/target` of `.dockerignore`, `${NAME%.tar.*}`.
+//! Glob patterns: `*.json` in `COPY`, `**/target` in `.dockerignore`, `${NAME%.tar.*}`.
 //!
-//! A pattern is compared step by step with all of a text at once, so none takes longer than its
-//! length times the text's.
+//! Matching does not backtrack, so it takes O(pattern length × text length) time.
 
 /// A pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -10,31 +9,31 @@ pub struct Pattern(Vec<Part>);
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Part {
     One(char),
-    /// `?`: any character; whether a slash is one.
+    /// `?`: any character. The flag allows a slash.
     Any(bool),
     /// `[a-z]`, `[^a-z]`.
     Class {
         ranges: Vec<(char, char)>,
         is_negated: bool,
     },
-    /// `*`: any characters; whether slashes are among them.
+    /// `*`: any characters. The flag allows slashes.
     Some(bool),
-    /// `**/`: any folders, or none.
+    /// `**/`: zero or more directories.
     Folders,
 }
 
 impl Pattern {
-    /// A pattern of paths, in which `*` ends at a slash. `None` if it makes no sense.
+    /// Parses a path pattern, in which `*` does not match a slash. `None` if it is invalid.
     pub fn path(text: &str) -> Option<Self> {
         Self::parse(text, false, false)
     }
 
-    /// The same, in which `**` stands for folders too.
+    /// Parses a path pattern in which `**` also spans directories.
     pub fn tree(text: &str) -> Option<Self> {
         Self::parse(text, true, false)
     }
 
-    /// A pattern of a shell's texts, in which a slash is nothing special.
+    /// Parses a shell pattern, in which a slash is an ordinary character.
     pub fn text(text: &str) -> Option<Self> {
         Self::parse(text, false, true)
     }
@@ -72,10 +71,10 @@ impl Pattern {
             && (!prefix.contains('/') || self.0.iter().any(has_depth))
     }
 
-    /// Whether all of a text is of this pattern.
+    /// Whether the whole text matches.
     pub fn matches(&self, text: &str) -> bool {
         let text: Vec<char> = text.chars().collect();
-        // Which beginnings of the text the parts so far stand for.
+        // The prefixes of the text that the parts so far match, by length.
         let mut reached = vec![false; text.len() + 1];
         reached[0] = true;
         for part in &self.0 {
@@ -128,7 +127,7 @@ mod tests {
     use super::Pattern;
 
     #[test]
-    fn patterns_mean_what_they_mean_to_docker() {
+    fn patterns_match_as_in_docker() {
         for (pattern, text, is_match) in [
             ("*.json", "package.json", true),
             ("*.json", "a/package.json", false),
@@ -164,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn no_pattern_takes_long() {
+    fn a_pathological_pattern_finishes_quickly() {
         let pattern = "*a".repeat(500) + "b";
         assert!(!Pattern::path(&pattern).unwrap().matches(&"a".repeat(2_000)));
     }
