@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_leads_to_all_but_the_exceptions() {
+    fn the_proxy_applies_to_all_but_the_exceptions() {
         let exceptions = "nas.home, .lan,192.168.0.0/16,[fd00::1],only.org:444";
         let proxies = Proxies::new("http://a:3128/", "b:80", exceptions).unwrap();
         let by_a = Some("http://a:3128".to_owned());
