@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_those_of_http() {
+    fn range_headers_are_parsed() {
         for (text, expected) in [
             ("bytes=500-1499", Range::Part(500, 1_499)),
             ("bytes=500-", Range::Part(500, 2_047)),

@@ -1,4 +1,4 @@
-//! Whatever a client of the registry asks for, it is answered, and nothing is this board's fault.
+//! Property test: every request gets a response, and none causes a server error.
 
 use axum::{body::Body, http::Request};
 use bramble_api::fixture::World;
@@ -41,11 +41,11 @@ const HEADERS: [(&str, &str); 10] = [
 ];
 const BODIES: [&str; 6] =
     ["", "four", "{}", "{\"manifests\":[]}", "{\"config\":{\"digest\":\"x\",\"size\":-1}}", "[[[["];
-/// Of `four`.
+/// The digest of `four`.
 const DIGEST: &str = "sha256:04efaf080f5a3e74e1c29d1ca6a48569382cbbcd324e8d59d2b83ef21c039f00";
 
 #[test]
-fn no_sequence_of_requests_is_the_registrys_fault() {
+fn no_request_sequence_causes_a_server_error() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime");
     let request =

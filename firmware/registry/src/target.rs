@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn repositories_may_be_called_like_anything() {
+    fn repository_names_may_contain_route_keywords() {
         for (path, target) in [
             ("_catalog", Target::Catalog),
             ("a/tags/list", Target::Tags { repository: "a" }),

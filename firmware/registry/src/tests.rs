@@ -1,4 +1,5 @@
-//! What the conformance suite of the distribution specification checks, and what it cannot know.
+//! The checks of the distribution specification's conformance suite, and cluster-specific
+//! behaviour.
 
 use axum::{body::Body, http::Request};
 use bramble_api::fixture::{Answer, Client, World};
@@ -19,7 +20,7 @@ fn long_digest(bytes: &[u8]) -> String {
     format!("sha512:{}", hex::encode(ring::digest::digest(&ring::digest::SHA512, bytes)))
 }
 
-/// A board's registry.
+/// A client for one node's registry.
 struct Registry(Client);
 
 impl Registry {
@@ -49,14 +50,14 @@ impl Registry {
         self.send(method, path, &[], b"").await.status
     }
 
-    /// Begins an upload and says where it goes on.
+    /// Starts an upload and returns its location.
     async fn begin(&self, repository: &str) -> String {
         let begun = self.send("POST", &format!("/v2/{repository}/blobs/uploads/"), &[], b"").await;
         assert_eq!(begun.status, 202);
         header(&begun, "location")
     }
 
-    /// Pushes a blob the shortest way.
+    /// Pushes a blob in one request.
     async fn blob(&self, repository: &str, bytes: &[u8]) -> Digest {
         let digest = digest(bytes);
         let path = format!("/v2/{repository}/blobs/uploads/?digest={digest}");
@@ -94,7 +95,7 @@ fn header(answer: &Answer, name: &str) -> String {
     value.to_str().expect("text").to_owned()
 }
 
-/// The code of a refusal.
+/// The error code of a response.
 fn code(answer: &Answer) -> String {
     let refusal: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     refusal["errors"][0]["code"].as_str().unwrap_or_default().to_owned()
@@ -105,7 +106,7 @@ fn descriptor(kind: &str, bytes: &[u8]) -> Value {
 }
 
 #[tokio::test]
-async fn a_registry_with_nothing_in_it_has_empty_lists() {
+async fn an_empty_registry_has_empty_lists() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     assert_eq!(registry.status("GET", "/v2/").await, 200);
@@ -126,7 +127,7 @@ async fn a_registry_with_nothing_in_it_has_empty_lists() {
 }
 
 #[tokio::test]
-async fn a_blob_comes_at_once_in_pieces_or_as_a_stream() {
+async fn uploads_can_be_monolithic_chunked_or_streamed() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     registry.blob("a", b"at once").await;
@@ -168,7 +169,7 @@ async fn a_blob_comes_at_once_in_pieces_or_as_a_stream() {
 }
 
 #[tokio::test]
-async fn an_upload_goes_on_where_it_is_and_can_be_given_up() {
+async fn an_upload_can_be_resumed_or_cancelled() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let place = registry.begin("a").await;
@@ -193,7 +194,7 @@ async fn an_upload_goes_on_where_it_is_and_can_be_given_up() {
 }
 
 #[tokio::test]
-async fn bytes_of_another_digest_are_refused_and_leave_nothing() {
+async fn a_digest_mismatch_is_rejected_and_stores_nothing() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let wrong = digest(b"right");
@@ -214,7 +215,7 @@ async fn bytes_of_another_digest_are_refused_and_leave_nothing() {
 }
 
 #[tokio::test]
-async fn a_blob_is_taken_over_from_another_repository() {
+async fn a_blob_is_mounted_from_another_repository() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let digest = registry.blob("one", b"shared").await;
@@ -237,7 +238,7 @@ async fn a_blob_is_taken_over_from_another_repository() {
 }
 
 #[tokio::test]
-async fn a_part_of_a_blob_can_be_asked_for() {
+async fn blobs_support_range_requests() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let path = format!("/v2/a/blobs/{}", registry.blob("a", b"0123456789").await);
@@ -250,7 +251,7 @@ async fn a_part_of_a_blob_can_be_asked_for() {
 }
 
 #[tokio::test]
-async fn what_is_called_by_sha512_stays_so() {
+async fn sha512_digests_are_preserved() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let blob = long_digest(b"{}");
@@ -281,7 +282,7 @@ async fn what_is_called_by_sha512_stays_so() {
 }
 
 #[tokio::test]
-async fn a_manifest_is_kept_to_the_byte_whatever_stands_in_it() {
+async fn a_manifest_is_stored_verbatim() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let (one, _) = registry.manifest("a", "plain", json!({})).await;
@@ -323,7 +324,7 @@ async fn a_manifest_is_kept_to_the_byte_whatever_stands_in_it() {
 }
 
 #[tokio::test]
-async fn what_is_no_manifest_or_lacks_its_blobs_is_refused() {
+async fn invalid_or_incomplete_manifests_are_rejected() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     for text in ["", "{", "[]", "{}", r#"{"manifests":[{"digest":"no","size":1}]}"#] {
@@ -344,7 +345,7 @@ async fn what_is_no_manifest_or_lacks_its_blobs_is_refused() {
 }
 
 #[tokio::test]
-async fn manifests_that_say_something_of_another_are_found_by_it() {
+async fn referrers_are_listed_by_subject() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let absent = json!({"mediaType": MANIFEST, "digest": digest(b"absent").to_string(), "size": 6});
@@ -392,7 +393,7 @@ async fn tags_are_listed_in_order_and_page_by_page() {
 }
 
 #[tokio::test]
-async fn what_is_deleted_is_gone_at_once() {
+async fn deletion_takes_effect_immediately() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let (manifest, _) = registry.manifest("a", "1", json!({})).await;
@@ -413,7 +414,7 @@ async fn what_is_deleted_is_gone_at_once() {
     assert_eq!(registry.status("GET", &loose).await, 404);
 }
 
-/// An image with a file in it, pushed.
+/// Pushes an image with one file.
 async fn push_image(registry: &Registry, repository: &str, tag: &str, content: &str) -> Answer {
     let mut layer = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_ustar();
@@ -439,7 +440,7 @@ async fn push_image(registry: &Registry, repository: &str, tag: &str, content: &
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-async fn an_image_that_is_pushed_is_one_of_the_cluster() {
+async fn a_pushed_image_is_a_cluster_image() {
     let world = World::with_routes(1, &[crate::routes]);
     let (registry, board) = (Registry::new(&world, 1), world.board(1));
     let pushed = push_image(&registry, "team/app", "1", "one").await;
@@ -451,13 +452,13 @@ async fn an_image_that_is_pushed_is_one_of_the_cluster() {
         let path = format!("/images/{host}/team/app:1/json");
         assert_eq!(board.get(&path).await.json()["Config"]["Cmd"], json!(["/file"]), "{host}");
     }
-    // A newer one by the same tag: the older is still found by its digest.
+    // After the tag moves, the older image is still available by digest.
     let older = header(&pushed, "docker-content-digest");
     push_image(&registry, "team/app", "1", "two").await;
     assert_eq!(registry.status("GET", &format!("/v2/team/app/manifests/{older}")).await, 200);
     let dangling = board.get("/images/json?filters=%7B%22dangling%22%3A%5B%22true%22%5D%7D").await;
     assert_eq!(dangling.json()[0]["Id"], older);
-    // What no board can run is kept all the same, and the client hears of it.
+    // An image that cannot run is still stored, with a warning to the client.
     let broken = json!({
         "config": descriptor(CONFIG, b"{}"), "layers": [descriptor(LAYER, b"no layer")],
     });
@@ -470,7 +471,7 @@ async fn an_image_that_is_pushed_is_one_of_the_cluster() {
 }
 
 #[tokio::test]
-async fn every_board_answers_for_all() {
+async fn every_node_serves_all_images() {
     let world = World::with_routes(3, &[crate::routes]);
     let _folders = world.give_disks(3);
     let [one, two, three] = [1, 2, 3].map(|board| Registry::new(&world, board));
@@ -482,10 +483,10 @@ async fn every_board_answers_for_all() {
     assert_eq!(three.send("GET", &path, &[("Range", "bytes=0-3")], b"").await.body, b"file");
     assert_eq!(three.send("HEAD", &path, &[], b"").await.status, 200);
     assert_eq!(two.get("/v2/app/tags/list").await.json()["tags"], json!(["1"]));
-    // The client sends nothing that is on another board; the manifest comes to this one.
+    // The client skips blobs that another node has, and sends this node only the manifest.
     let retagged = two.put("app", "2", MANIFEST, &given.json()).await;
     assert_eq!(retagged.status, 201, "{}", code(&retagged));
-    // Of two images by one tag the last counts, wherever it was pushed.
+    // The latest push of a tag wins, on whichever node it happened.
     push_image(&three, "app", "1", "newer").await;
     let newer = three.get("/v2/app/manifests/1").await.body;
     for registry in [&one, &two] {

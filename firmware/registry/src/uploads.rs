@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_nobody_goes_on_with_is_forgotten() {
+    async fn abandoned_uploads_expire() {
         let folder = tempfile::tempdir().expect("a folder");
         let images = ImageStore::open(ImageStoreOptions::new(folder.path())).expect("a store");
         let uploads = Uploads::default();
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn there_are_few_at_a_time() {
+    async fn concurrent_uploads_are_limited() {
         let folder = tempfile::tempdir().expect("a folder");
         let images = ImageStore::open(ImageStoreOptions::new(folder.path())).expect("a store");
         let uploads = Uploads::default();

@@ -10,7 +10,7 @@ use tokio::{net::TcpListener, task::JoinHandle};
 
 use super::AsMirror;
 
-/// Serves a board's registry to whoever connects, as one of the world.
+/// Serves a node's registry without authentication, as an upstream registry.
 async fn serve(router: Router) -> (String, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = format!("http://{}", listener.local_addr().expect("an address"));
@@ -40,14 +40,14 @@ async fn ask(world: &World, path: &str, is_mirror: bool) -> Answer {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-async fn what_no_board_has_comes_from_its_registry_and_is_kept() {
+async fn a_missing_image_is_fetched_from_upstream_and_cached() {
     let far = World::with_routes(1, &[crate::routes]);
     for name in ["tool", "team/web", "team/later"] {
         assert_eq!(far.board(1).send("POST", "/images/load", archive(name)).await.status, 200);
     }
     let (address, serving) = serve(far.router(1)).await;
     let folder = tempfile::tempdir().expect("a folder");
-    // Docker Hub itself is beyond a proxy that is not there.
+    // A dead proxy makes Docker Hub itself unreachable.
     let proxies = Proxies::new("http://127.0.0.1:1", "", "").expect("an address");
     let registries = RegistryOptions { mirrors: vec![address], proxies, ..Default::default() };
     let registries = Registries::new(registries);
@@ -66,7 +66,7 @@ async fn what_no_board_has_comes_from_its_registry_and_is_kept() {
     let first = ask(&world, &layer, true).await;
     assert_eq!((first.status, first.headers["content-length"].len() > 2), (200, true));
 
-    // Where the cluster's own registry has a `team`, no stranger's is given for it.
+    // Once the cluster registry has `team`, upstream repositories below it are not mirrored.
     assert_eq!(ask(&world, "/v2/team/web/manifests/latest", true).await.status, 200);
     let own = archive("localhost:5000/team/own");
     assert_eq!(world.board(1).send("POST", "/images/load", own).await.status, 200);

@@ -18,7 +18,7 @@ async fn ask(server: SocketAddr, request: &str) -> String {
 }
 
 #[tokio::test]
-async fn without_tls_only_the_board_itself_gets_in() {
+async fn plain_http_is_accepted_only_from_the_node_itself() {
     let world = World::with_routes(1, &[crate::routes]);
     let accesses = [access(1, "all", false), access(2, "look", true)];
     let accesses = accesses.into_iter().map(|access| (access.id, access)).collect();
@@ -59,7 +59,7 @@ async fn without_tls_only_the_board_itself_gets_in() {
 }
 
 #[tokio::test]
-async fn from_elsewhere_nothing_but_tls_is_heard() {
+async fn remote_clients_must_use_tls() {
     let refused = needs_tls().await.into_response();
     assert_eq!(refused.status(), StatusCode::FORBIDDEN);
     let body = axum::body::to_bytes(Body::new(refused.into_body()), 1_024).await.expect("short");
