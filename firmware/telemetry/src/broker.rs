@@ -17,13 +17,13 @@ use rustls::{
 
 use self::relay::Relay;
 
-/// How long a broker may be silent before it counts as gone.
+/// The MQTT keep-alive interval.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// Messages that may wait between us and rumqttc: one under way, one pong, subscriptions.
+/// The capacity of rumqttc's request queue: one publish in flight, one pong, and subscriptions.
 const REQUESTS: usize = 8;
-/// What the broker may send us: short words, and what a leader said of a service.
+/// The incoming packet limit, enough for commands and for retained service states.
 const INCOMING_BYTES_MAX: usize = 64 * 1024;
-/// What we send at most in one message.
+/// The outgoing packet limit.
 const OUTGOING_BYTES_MAX: usize = 256 * 1024;
 const PORT: u16 = 1883;
 const PORT_TLS: u16 = 8883;
@@ -31,18 +31,18 @@ const PORT_TLS: u16 = 8883;
 /// The broker's settings cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BrokerConfigError {
-    /// The address is not one.
+    /// The URL is invalid.
     #[error("[mqtt] url: invalid URL `{url}`: expected mqtt://host[:port] or mqtts://host[:port]")]
     Url {
-        /// What was given.
+        /// The configured URL.
         url: String,
     },
-    /// The authority's certificate cannot be read.
+    /// The CA certificate cannot be read.
     #[error("[mqtt] ca: failed to read a certificate from {path}")]
     Authority {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Why; none if the file simply holds no certificate.
+        /// The cause; `None` if the file contains no certificate.
         #[source]
         source: Option<rustls::pki_types::pem::Error>,
     },
@@ -54,25 +54,25 @@ pub(crate) enum BrokerConfigError {
     Socket(#[source] std::io::Error),
 }
 
-/// What the broker told us.
+/// An event on the broker connection.
 #[derive(Debug)]
 pub(crate) enum Signal {
-    /// A connection stands.
+    /// The connection is established.
     Connected,
-    /// It has what was under way.
+    /// The broker acknowledged the message in flight.
     Confirmed,
-    /// Somebody says something that we listen to.
+    /// A message arrived on a subscription.
     Received(Received),
-    /// The connection is gone, and why.
+    /// The connection was lost, for the given reason.
     Lost(String),
 }
 
-/// What somebody says.
+/// An incoming message.
 #[derive(Debug)]
 pub(crate) struct Received {
     pub(crate) topic: String,
     pub(crate) payload: Vec<u8>,
-    /// Whether the broker had kept it: it may be from any time.
+    /// Whether the message was retained, and so may be of any age.
     pub(crate) is_retained: bool,
 }
 
@@ -81,13 +81,13 @@ pub(crate) struct Broker {
     client: AsyncClient,
     events: EventLoop,
     relay: Relay,
-    /// Somebody sent more than we take, which ends the connection. What the broker keeps of it would end the
-    /// next one, too: nothing is listened to any more.
+    /// An oversized message closed the connection. If it is retained, it would close the next one
+    /// too, so subscriptions are disabled.
     is_flooded: bool,
 }
 
 impl Broker {
-    /// Prepares the connection. `availability` is the topic that says `offline` when we are gone.
+    /// Prepares the connection. `availability` is the topic of the last will, `offline`.
     pub(crate) fn new(
         config: &MqttConfig,
         client_id: String,
@@ -181,7 +181,7 @@ fn parse_url(url: &str) -> Result<(String, u16, bool), BrokerConfigError> {
     };
     let rest = rest.strip_suffix('/').unwrap_or(rest);
     let default = if is_tls { PORT_TLS } else { PORT };
-    // An IPv6 address stands in brackets, so its colons are not the port's.
+    // Colons inside brackets belong to an IPv6 address.
     let (host, port) = match rest.rsplit_once(':') {
         Some((host, port)) if !port.ends_with(']') => (host, port.parse().map_err(|_| error())?),
         _ => (rest, default),
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_are_taken_apart() {
+    fn urls_are_parsed() {
         let parsed = |url| parse_url(url).map_err(|error| error.to_string());
         assert_eq!(parsed("mqtt://home"), Ok(("home".to_owned(), 1883, false)));
         assert_eq!(parsed("mqtts://home/"), Ok(("home".to_owned(), 8883, true)));

@@ -1,5 +1,4 @@
-//! What Home Assistant must be told to show boards and services without anything being configured there:
-//! one message for each device, with all its entities.
+//! Home Assistant MQTT discovery: one message per device, with all its entities.
 
 use std::collections::BTreeSet;
 
@@ -17,10 +16,10 @@ use crate::{
     },
 };
 
-/// A device whose entities are put together.
+/// Builds a device's discovery message.
 struct Device {
     id: String,
-    /// Where its entities read, unless they say otherwise.
+    /// The default state topic of its entities.
     state: String,
     entities: Map<String, Value>,
 }
@@ -30,7 +29,7 @@ impl Device {
         Self { id, state, entities: Map::new() }
     }
 
-    /// An entity of a platform of Home Assistant. `key` names it for ever, `name` is for people.
+    /// Adds an entity. `key` is its stable identifier, and `name` its display name.
     fn entity(&mut self, platform: &str, key: &str, name: &str, mut config: Value) {
         let unique = format!("{}_{key}", self.id);
         config["platform"] = platform.into();
@@ -39,7 +38,7 @@ impl Device {
         self.entities.insert(unique, config);
     }
 
-    /// A reading of the device's state.
+    /// Adds a sensor that reads from the device's state topic.
     fn sensor(&mut self, key: &str, name: &str, mut config: Value) {
         if config["value_template"].is_null() {
             config["value_template"] = format!("{{{{ value_json.{key} }}}}").into();
@@ -58,7 +57,7 @@ impl Device {
         self.entity("binary_sensor", "problems", "Problems", config);
     }
 
-    /// A control, or the word that there is none: Home Assistant forgets one that was there.
+    /// Adds a control. `None` makes Home Assistant remove an existing one.
     fn control(&mut self, platform: &str, key: &str, name: &str, config: Option<Value>) {
         match config {
             Some(config) => self.entity(platform, key, name, config),
@@ -69,7 +68,7 @@ impl Device {
         }
     }
 
-    /// The message. The device is there as long as one of the boards in `told_by` is.
+    /// Builds the message. The device is available while any node in `told_by` is online.
     fn message(self, mut device: Value, told_by: impl IntoIterator<Item = NodeId>) -> Value {
         let topic = |node| json!({"topic": of_board(node, "availability")});
         let availability: Vec<Value> = told_by.into_iter().map(topic).collect();
@@ -86,7 +85,7 @@ impl Device {
     }
 }
 
-/// A board, by what it says of itself.
+/// The discovery message of a node.
 pub(crate) fn board(node: NodeId, report: &BoardReport, is_commanded: bool) -> Value {
     let mut it = Device::new(board_device(node), of_board(node, "state"));
     let flag = |class: &str, key: &str| {
@@ -164,7 +163,7 @@ fn oldest_backup(topic: &str) -> Value {
     })
 }
 
-/// Off is a drained board. What it is now the leader says.
+/// A switch that drains the node when off. The leader publishes its state.
 fn takes_tasks(cluster: ClusterId, node: NodeId) -> Value {
     json!({
         "state_topic": of_member(cluster, node, "state"),
@@ -175,7 +174,7 @@ fn takes_tasks(cluster: ClusterId, node: NodeId) -> Value {
     })
 }
 
-/// What is newer; it can be installed if there is a topic for that.
+/// An `update` entity, which is installable if it has a command topic.
 fn update(state: String, install: Option<String>) -> Value {
     let mut update =
         json!({"state_topic": state, "value_template": "{{ value_json['update'] | tojson }}"});
@@ -190,7 +189,7 @@ fn button(topic: String) -> Value {
     json!({"device_class": "restart", "command_topic": topic, "payload_press": PRESS})
 }
 
-/// The cluster itself: what all others come from.
+/// The discovery message of the cluster, the parent of all other devices.
 pub(crate) fn cluster(id: ClusterId, managers: &BTreeSet<NodeId>, is_commanded: bool) -> Value {
     let mut it = Device::new(cluster_device(id), of_cluster(id, "state"));
     it.problems();
@@ -295,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reading_of_a_board_is_in_what_it_says() {
+    fn every_node_entity_reads_a_field_of_its_report() {
         let mut report = BoardReport {
             hostname: "pi-1".to_owned(),
             problems: vec!["there is no network cable".to_owned()],
@@ -326,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_board_has_only_the_controls_that_it_obeys() {
+    fn a_node_has_only_the_controls_that_it_accepts() {
         let mut report = BoardReport { cluster: Some(CLUSTER), ..BoardReport::default() };
         let nothing = |platform: &str| json!({"platform": platform});
         assert_eq!(*entity(&board(node(7), &report, false), "takes_tasks"), nothing("switch"));

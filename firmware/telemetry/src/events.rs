@@ -1,4 +1,4 @@
-//! What happened between two states of the cluster, in words worth telling.
+//! Derives events from the difference between two cluster states.
 
 use bramble_cluster::{
     Change, Changes, ClusterState, Node, NodeId, NodeState, Slot, Task, TaskState,
@@ -22,12 +22,12 @@ pub(crate) enum Event {
 }
 
 impl Event {
-    /// What they are called in their payloads.
+    /// The event names used in payloads.
     pub(crate) const NAMES: [&str; 5] =
         ["board_down", "board_ready", "leader_changed", "task_moved", "task_failed"];
 }
 
-/// What happened on the way from `before` to `after`, boards first.
+/// The events between `before` and `after`, node events first.
 pub(crate) fn events_between(before: &ClusterState, after: &ClusterState) -> Vec<Event> {
     let changes = Changes::between(before, after);
     let boards = changes.nodes.iter().filter_map(of_board);

@@ -1,4 +1,4 @@
-//! What the leader has the broker keep: of the cluster, its boards and its services.
+//! The leader's retained messages for the cluster, its nodes and its services.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use crate::{
 /// Payloads by their topics.
 pub(crate) type Kept = BTreeMap<String, Vec<u8>>;
 
-/// All that the leader, `me`, says.
+/// All retained messages that the leader, `me`, publishes.
 pub(crate) fn kept(
     cluster: &Cluster,
     state: &ClusterState,
@@ -49,20 +49,20 @@ pub(crate) fn kept(
     texts.chain(lost(state, me).map(|topic| (topic, b"offline".to_vec()))).collect()
 }
 
-/// Lost boards cannot say that they are gone, and the broker notices late.
+/// The availability topics of down nodes. They cannot publish, and their last will comes late.
 fn lost(state: &ClusterState, me: NodeId) -> impl Iterator<Item = String> {
     let nodes = state.task_nodes();
     let lost = nodes.filter(move |node| node.status.state == NodeState::Down && node.id != me);
     lost.map(|node| of_board(node.id, "availability"))
 }
 
-/// Who may lead, and so tell of the cluster.
+/// The nodes that can become leader and publish the cluster topics.
 pub(crate) fn managers(state: &ClusterState, me: NodeId) -> BTreeSet<NodeId> {
     let managers = state.task_nodes().filter(|node| node.role == Role::Manager);
     managers.map(|node| node.id).chain([me]).collect()
 }
 
-/// What is to be taken back because the broker still keeps this topic; nothing if that is right.
+/// The topics to clear if the retained `topic` belongs to a removed object.
 pub(crate) fn leftovers(cluster: &Cluster, state: &ClusterState, topic: &str) -> Vec<String> {
     match Subject::of(topic) {
         Some(Subject::Service(id, service)) if id == cluster.id => {
@@ -75,7 +75,7 @@ pub(crate) fn leftovers(cluster: &Cluster, state: &ClusterState, topic: &str) ->
             topics.push(topic.to_owned());
             topics
         }
-        // Others' boards may report to the same broker.
+        // Nodes of other clusters may use the same broker.
         Some(Subject::Availability(node)) if state.removed_nodes().contains_key(&node) => {
             of_gone_board(node)
         }
@@ -83,7 +83,7 @@ pub(crate) fn leftovers(cluster: &Cluster, state: &ClusterState, topic: &str) ->
     }
 }
 
-/// All that a board has the broker keep.
+/// A node's own retained topics.
 pub(crate) fn of_gone_board(node: NodeId) -> Vec<String> {
     vec![of_board(node, "availability"), of_board(node, "state"), discovered(&board_device(node))]
 }
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_is_a_device_whose_entities_read_what_the_leader_says() {
+    fn a_services_entities_read_the_leaders_state_topic() {
         let told = told(&home());
         let read = |topic: &str| serde_json::from_str::<Value>(&told[topic]).unwrap();
         let topic = of_service(CLUSTER, service(), "state");
@@ -122,14 +122,14 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_says_for_lost_boards_that_they_are_gone() {
+    fn the_leader_publishes_offline_for_down_nodes() {
         let lost = told(&applied(home(), lost_board(2)));
         assert_eq!(lost[&of_board(node(2), "availability")], "offline");
         assert!(!told(&home()).contains_key(&of_board(node(2), "availability")));
     }
 
     #[test]
-    fn what_the_broker_keeps_of_things_that_are_gone_is_taken_back() {
+    fn retained_topics_of_removed_objects_are_cleared() {
         let mut state = home();
         let topics: Vec<String> = told(&state).into_keys().chain(of_gone_board(node(2))).collect();
         let left = |state: &ClusterState| -> BTreeSet<String> {
@@ -144,7 +144,7 @@ mod tests {
         gone.insert(of_service(CLUSTER, service(), "state"));
         gone.insert(discovered(&service_device(service())));
         assert_eq!(left(&state), gone);
-        // Another cluster's, and a board that was never ours.
+        // Another cluster's service, and a node that was never a member.
         let others = of_service(ClusterId::from_random(77), service(), "state");
         assert!(leftovers(state.cluster().unwrap(), &state, &others).is_empty());
         assert!(

@@ -1,16 +1,16 @@
-//! What is newer than what runs, as Home Assistant's `update` entities want to hear it.
+//! Available updates, in the form of Home Assistant's `update` entities.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{Digest, ImageReference, Node, NodeId, Service, UpdateState};
 use serde_json::{Value, json};
 
-/// What could be installed.
+/// The available updates.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Offers {
-    /// What the names of services' images mean by now.
+    /// The digests that the services' image tags currently resolve to.
     pub(crate) images: Vec<(ImageReference, Digest)>,
-    /// The boards for which there is a newer system, and its version.
+    /// The nodes for which there is a newer OS, and its version.
     pub(crate) systems: BTreeMap<NodeId, String>,
     /// The nodes on which it was requested and is being staged.
     pub(crate) staging: BTreeSet<NodeId>,
@@ -19,7 +19,7 @@ pub(crate) struct Offers {
 }
 
 impl Offers {
-    /// The image that a service could have in the place of its own.
+    /// A newer image for the service, if there is one.
     pub(crate) fn image_for(&self, service: &Service) -> Option<Digest> {
         let image = &service.spec.task.container.image;
         let (_, newest) = self.images.iter().find(|(known, _)| known == image)?;
@@ -27,7 +27,7 @@ impl Offers {
     }
 
     pub(crate) fn of_service(&self, service: &Service) -> Value {
-        // With a word before it: Home Assistant offers nothing that it takes for a lower number.
+        // Add a prefix: Home Assistant offers no version that parses as a lower number.
         let version = |digest: Option<Digest>| {
             digest.map_or_else(|| "unknown".to_owned(), |it| format!("sha256:{:.12}", it.hex()))
         };

@@ -1,26 +1,25 @@
-//! What the broker has not confirmed yet.
+//! Messages that the broker has not acknowledged.
 
 use std::collections::{BTreeMap, VecDeque};
 
-/// How many events wait at most; when there are more, the oldest are dropped.
+/// The maximum number of queued events. Beyond it, the oldest are dropped.
 pub(crate) const EVENTS_MAX: usize = 256;
-/// How many topics have a state at most: two for each service, four for each board, a few of the
-/// cluster's own.
+/// The maximum number of state topics: two per service, four per node, and a few for the cluster.
 pub(crate) const STATES_MAX: usize = 4_096;
 
-/// A message as it goes to the broker.
+/// An outgoing message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Message {
     pub(crate) topic: String,
     pub(crate) payload: Vec<u8>,
-    /// Whether the broker keeps it for whoever subscribes later. States are kept, events not.
+    /// The MQTT retain flag, which is set for states but not for events.
     pub(crate) is_retained: bool,
 }
 
-/// Messages on their way: the latest state of each topic, and events in order.
+/// Pending messages: the latest state of each topic, and events in order.
 ///
-/// One message is under way at a time. The broker's confirmation frees the next, so that what a
-/// lost connection swallowed is known and sent again.
+/// Only one message is in flight at a time, so a lost connection leaves no doubt about which to
+/// resend.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     states: BTreeMap<String, State>,
@@ -36,7 +35,7 @@ struct State {
 }
 
 impl Outbox {
-    /// Puts in the state of a topic. An equal one that was sent already is not sent again.
+    /// Sets a topic's state. An unchanged state is not resent.
     pub(crate) fn put_state(&mut self, topic: String, payload: Vec<u8>) {
         let is_full = self.states.len() >= STATES_MAX;
         match self.states.get_mut(&topic) {
@@ -49,32 +48,31 @@ impl Outbox {
         }
     }
 
-    /// Takes a topic away: the broker forgets what it kept (an empty retained message does that),
-    /// whoever had it keep that.
+    /// Clears a retained topic, regardless of its publisher, by sending an empty retained message.
     pub(crate) fn clear_state(&mut self, topic: &str) {
         self.put_state(topic.to_owned(), Vec::new());
     }
 
-    /// Says nothing more of a topic. What the broker keeps of it is another's.
+    /// Stops publishing a topic, and leaves its retained message to another publisher.
     pub(crate) fn forget_state(&mut self, topic: &str) {
         self.states.remove(topic);
     }
 
-    /// Says a state again.
+    /// Marks a state for resending.
     pub(crate) fn repeat_state(&mut self, topic: &str) {
         if let Some(state) = self.states.get_mut(topic) {
             state.is_sent = false;
         }
     }
 
-    /// Says all states again: somebody new listens.
+    /// Marks all states for resending, for a new subscriber.
     pub(crate) fn repeat(&mut self) {
         for state in self.states.values_mut() {
             state.is_sent = false;
         }
     }
 
-    /// Puts in an event.
+    /// Queues an event.
     pub(crate) fn put_event(&mut self, topic: String, payload: Vec<u8>) {
         if self.events.len() == EVENTS_MAX {
             self.events.pop_front();
@@ -83,7 +81,7 @@ impl Outbox {
         self.events.push_back(Message { topic, payload, is_retained: false });
     }
 
-    /// The next message to send; `None` while one is under way or nothing waits.
+    /// The next message to send; `None` if one is in flight or none is pending.
     pub(crate) fn next(&mut self) -> Option<Message> {
         if self.under_way.is_some() {
             return None;
@@ -93,7 +91,7 @@ impl Outbox {
         Some(message)
     }
 
-    /// The broker has what was under way.
+    /// Handles the acknowledgement of the message in flight.
     pub(crate) fn confirm(&mut self) {
         let Some(message) = self.under_way.take() else { return };
         if !message.is_retained {
@@ -111,8 +109,8 @@ impl Outbox {
         }
     }
 
-    /// The connection is new. The broker may have lost everything: all states are due again, and
-    /// so is what was under way.
+    /// Requeues all states and the message in flight after a reconnect, because the broker may have
+    /// lost them.
     pub(crate) fn start_over(&mut self) {
         match self.under_way.take() {
             Some(message) if !message.is_retained => self.events.push_front(message),
@@ -128,8 +126,8 @@ impl Outbox {
 
     fn next_state(&self) -> Option<Message> {
         let mut due = self.states.iter().filter(|(_, state)| !state.is_sent);
-        // What is taken back goes in the other order: Home Assistant has to know that a thing is gone before
-        // its state is empty, which it could not read.
+        // Clear topics in reverse order: Home Assistant must remove a device before it receives the
+        // empty state, which it cannot parse.
         let news = due.clone().find(|(_, state)| !state.payload.is_empty());
         let (topic, state) = news.or_else(|| due.next_back())?;
         let payload = state.payload.clone();
@@ -151,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_state_only_the_latest_is_sent() {
+    fn only_the_latest_state_is_sent() {
         let mut outbox = Outbox::default();
         outbox.put_state("a".to_owned(), b"1".to_vec());
         outbox.put_state("a".to_owned(), b"2".to_vec());
@@ -161,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_changed_under_way_is_sent_again() {
+    fn a_state_that_changed_in_flight_is_resent() {
         let mut outbox = Outbox::default();
         outbox.put_state("a".to_owned(), b"1".to_vec());
         outbox.next().expect("it is due");
@@ -171,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_connection_repeats_states_and_the_event_under_way() {
+    fn a_reconnect_resends_states_and_the_event_in_flight() {
         let mut outbox = Outbox::default();
         outbox.put_state("a".to_owned(), b"1".to_vec());
         assert_eq!(drain(&mut outbox), ["a=1"]);
@@ -193,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thing_is_taken_back_before_what_was_said_of_it() {
+    fn the_discovery_topic_is_cleared_before_the_state() {
         let mut outbox = Outbox::default();
         for topic in ["bramble/state", "homeassistant/config", "bramble/other"] {
             outbox.put_state(topic.to_owned(), b"1".to_vec());

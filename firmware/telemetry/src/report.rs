@@ -1,4 +1,4 @@
-//! What is said of boards, services and the cluster: JSON that a person can read too.
+//! The JSON state payloads of nodes, services and the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,17 +12,17 @@ use serde_json::{Value, json};
 
 use crate::offers::Offers;
 
-/// How a service may be, best first.
+/// The service states, best first.
 pub(crate) const CONDITIONS: [&str; 7] =
     ["running", "updating", "update_paused", "crash_loop", "incomplete", "down", "stopped"];
-/// How a board may be as a member, best first.
+/// The node states, best first.
 pub(crate) const STANDINGS: [&str; 5] = ["ready", "paused", "drained", "joining", "down"];
-/// Home Assistant takes no longer state.
+/// Home Assistant's length limit for a state.
 const TEXT_MAX: usize = 255;
 /// The number of problems that one message describes.
 const PROBLEMS_MAX: usize = 20;
 
-/// What a board says of itself.
+/// A node's report of its own state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct BoardReport {
     /// Its host name.
@@ -33,28 +33,28 @@ pub(crate) struct BoardReport {
     pub(crate) role: &'static str,
     /// How many containers run on it.
     pub(crate) tasks_running: usize,
-    /// What is wrong with it, each in words.
+    /// Its health warnings.
     pub(crate) problems: Vec<String>,
     /// The warnings among them about failed and overdue backups.
     pub(crate) backup_problems: Vec<String>,
     /// When each of its volumes with a schedule was last backed up.
     pub(crate) backups: BTreeMap<String, Option<Timestamp>>,
-    /// What its sensors say.
+    /// Its sensor readings.
     pub(crate) vitals: Vitals,
-    /// The SHA-256 of the certificate that its page for browsers has, if it has one.
+    /// The SHA-256 of its dashboard's certificate, if the dashboard is served.
     pub(crate) page_fingerprint: Option<String>,
-    /// Whose member it is.
+    /// Its cluster.
     pub(crate) cluster: Option<ClusterId>,
-    /// What its firmware says of its power supply, if it has a firmware that tells.
+    /// The firmware's undervoltage and throttling flags, if available.
     pub(crate) power: Option<Throttled>,
-    /// Whether it can start itself again: a machine is its owner's.
+    /// Whether it can reboot itself, which a Linux host cannot.
     pub(crate) can_reboot: bool,
-    /// How many percent of its life its card has used, if that tells.
+    /// The flash wear in percent, if the device reports it.
     pub(crate) card_wear: Option<u8>,
 }
 
-/// The payload of `bramble/board/<id>/state`. Temperatures are in degrees Celsius, sizes in bytes,
-/// shares in percent, times in seconds; a board without a thermal sensor has no `temperature`.
+/// The payload of `bramble/board/<id>/state`. Units are degrees Celsius, bytes, percent and
+/// seconds. A node without a thermal sensor has no `temperature`.
 pub(crate) fn board_state(report: &BoardReport) -> Value {
     let vitals = &report.vitals;
     let mut state = json!({
@@ -96,12 +96,12 @@ pub(crate) fn board_state(report: &BoardReport) -> Value {
     state
 }
 
-/// `None` of nothing: nobody has looked yet.
+/// `None` if `total` is 0, as it is before the first reading.
 fn percent(used: u64, total: u64) -> Option<u64> {
     used.saturating_mul(100).checked_div(total)
 }
 
-/// A text as long as Home Assistant takes it.
+/// Truncates text to Home Assistant's limit.
 pub(crate) fn bounded(text: &str) -> String {
     text.chars().take(TEXT_MAX).collect()
 }
@@ -124,7 +124,7 @@ pub(crate) fn cluster_state(state: &ClusterState, leader: &str, problems: &[Prob
     with_problems(payload, &problems.iter().collect::<Vec<_>>())
 }
 
-/// The payload of `bramble/cluster/<id>/board/<id>/state`: the leader's word on a member.
+/// The payload of `bramble/cluster/<id>/board/<id>/state`: the leader's view of a node.
 pub(crate) fn member_state(
     state: &ClusterState,
     node: &Node,

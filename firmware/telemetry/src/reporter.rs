@@ -1,4 +1,4 @@
-//! The loop that looks at the board and the cluster and tells the broker.
+//! The loop that publishes the state of the node and the cluster.
 
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
@@ -26,15 +26,15 @@ use crate::{
     volumes,
 };
 
-/// Until a board that starts knows how it is: its sensors, and whose member it is.
+/// How long a starting node needs to read its sensors and learn its membership.
 const SETTLE: Duration = Duration::from_secs(2);
-/// How often a board says how it is.
+/// The interval between node reports.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
-/// How long a board is silent after what it said was taken back.
+/// How long a node pauses its reports after its topics were cleared.
 const SILENCE: Duration = Duration::from_secs(600);
-/// How long changes of the cluster gather before they are told: a roll-out has hundreds.
+/// The batching delay for cluster changes, of which a rollout has hundreds.
 const GATHER: Duration = Duration::from_millis(100);
-/// Letters of a refused message's topic that are logged.
+/// The maximum logged length of a rejected message's topic.
 const TOPIC_SHOWN: usize = 160;
 
 /// Publishes this node's state and, while it is the leader, the cluster's.
@@ -48,21 +48,21 @@ pub(crate) struct Reporter<'a> {
     observed: watch::Receiver<Observations>,
     commands: mpsc::Sender<Command>,
     outbox: Outbox,
-    /// What was last told of the cluster, while this board leads.
+    /// The cluster state last published, while this node is the leader.
     told: Option<Told>,
-    /// What the broker is to be asked for.
+    /// The pending subscriptions.
     filters: Vec<String>,
-    /// Until when this board says nothing: somebody took back what it said, as the leader does when a board is
-    /// removed.
+    /// The end of the pause that follows the clearing of this node's topics, which the leader does
+    /// when it removes a node.
     withdrawn_until: Option<Instant>,
-    /// When all was last said again because Home Assistant started, and whether it is to be once more.
+    /// When all states were last resent because Home Assistant started.
     repeated_at: Option<Instant>,
     is_repeat_wanted: bool,
-    /// Before then the board says nothing of itself but that it is there.
+    /// Until then, the node publishes only its availability.
     settled_at: Instant,
 }
 
-/// What the leader told.
+/// The state and the topics that the leader has published.
 #[derive(Debug)]
 struct Told {
     state: Arc<ClusterState>,
@@ -177,7 +177,7 @@ impl<'a> Reporter<'a> {
         }
     }
 
-    /// What somebody says.
+    /// Handles an incoming message.
     fn take(&mut self, received: &Received) {
         let Some(subject) = Subject::of(&received.topic) else { return };
         match (subject, received.payload.as_slice()) {
@@ -186,7 +186,7 @@ impl<'a> Reporter<'a> {
                 self.repeat_if_wanted();
             }
             (Subject::Availability(node), said) if node == self.node => match said {
-                // The leader held this board for lost, or this is the last will of an old connection.
+                // The leader marked this node down, or this is an old connection's last will.
                 b"offline" if self.withdrawn_until.is_none() => {
                     self.outbox.repeat_state(&received.topic)
                 }
@@ -201,14 +201,14 @@ impl<'a> Reporter<'a> {
         }
     }
 
-    /// Says that the board is there.
+    /// Publishes `online`.
     fn appear(&mut self) {
         self.withdrawn_until = None;
         let availability = topics::of_board(self.node, "availability");
         self.outbox.put_state(availability, b"online".to_vec());
     }
 
-    /// Says all again, but not whenever somebody likes: events wait for states.
+    /// Resends all states if requested. This is rate-limited, because events queue behind states.
     fn repeat_if_wanted(&mut self) {
         let is_soon = self.repeated_at.is_some_and(|at| at.elapsed() < REPORT_EVERY);
         if self.is_repeat_wanted && !is_soon {
@@ -218,8 +218,8 @@ impl<'a> Reporter<'a> {
         }
     }
 
-    /// Somebody took back what this board said: the leader, as it was removed, or whoever may write to the
-    /// broker. It is silent for a while. The leader takes it back again if it is still no member then.
+    /// Pauses reports after the leader, or any other client, has cleared this node's topics. If the
+    /// node is still not a member after the pause, the leader clears them again.
     fn withdraw(&mut self) {
         info!("this node was removed from its cluster: pausing MQTT reports");
         for topic in leading::of_gone_board(self.node) {
@@ -228,7 +228,7 @@ impl<'a> Reporter<'a> {
         self.withdrawn_until = Some(Instant::now() + SILENCE);
     }
 
-    /// Has the broker forget what it keeps of a thing that is gone.
+    /// Clears the retained topics of a removed object.
     fn take_back(&mut self, topic: &str) {
         let Some(Told { state, .. }) = &self.told else { return };
         let Some(cluster) = state.cluster() else { return };
@@ -306,7 +306,7 @@ impl<'a> Reporter<'a> {
         let before = self.told.take().map(|told| told.topics).unwrap_or_default();
         for topic in before.difference(&topics) {
             match Subject::of(topic) {
-                // It is back, and says so itself.
+                // The node is back and publishes its own availability.
                 Some(Subject::Availability(node)) if state.node(node).is_some() => {
                     self.outbox.forget_state(topic);
                 }
@@ -320,7 +320,7 @@ impl<'a> Reporter<'a> {
             Some(Told { state: Arc::clone(&state), topics, has_problems: !problems.is_empty() });
     }
 
-    /// Leaves it to another to speak for the cluster.
+    /// Leaves the cluster topics to the next leader.
     fn stop_leading(&mut self) {
         for topic in self.told.take().map(|told| told.topics).unwrap_or_default() {
             self.outbox.forget_state(&topic);

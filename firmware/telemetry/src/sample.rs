@@ -1,4 +1,4 @@
-//! A small cluster for the unit tests: two boards, a service on both, and one with two replicas.
+//! A cluster for unit tests: two nodes, a global service, and a service with two replicas.
 
 use bramble_cluster::{
     CertificateAuthority, Cluster, ClusterId, ClusterSpec, ClusterState, Command, ContainerSpec,
@@ -12,12 +12,12 @@ pub(crate) fn node(number: u8) -> NodeId {
     NodeId::from_random(number.into())
 }
 
-/// `web`, of which two are wanted.
+/// `web`, with two replicas.
 pub(crate) fn service() -> ServiceId {
     ServiceId::from_random(7)
 }
 
-/// `probe`, on every board.
+/// `probe`, a global service.
 fn global() -> ServiceId {
     ServiceId::from_random(8)
 }

@@ -1,28 +1,28 @@
-//! Topics, both ways: what we call something, and what a topic means to us.
+//! Builds and parses topic names.
 
 use bramble_cluster::{ClusterId, NodeId, ServiceId, VolumeId};
 
-/// Where Home Assistant says that it has started, unless somebody told it otherwise.
+/// The default topic of Home Assistant's birth message.
 pub(crate) const STATUS: &str = "homeassistant/status";
-/// The longest name of a thing in a topic of ours, and so where reading one ends.
+/// The maximum number of topic levels that are parsed.
 const LEVELS: usize = 8;
 
-/// What a board says of itself, and what it is told.
+/// A node's own state or command topic.
 pub(crate) fn of_board(node: NodeId, what: &str) -> String {
     format!("bramble/board/{node}/{what}")
 }
 
-/// What the leader says of the cluster.
+/// A cluster topic, which the leader serves.
 pub(crate) fn of_cluster(cluster: ClusterId, what: &str) -> String {
     format!("bramble/cluster/{cluster}/{what}")
 }
 
-/// What the leader says of a member, and what it is told.
+/// The leader's state or command topic for a node.
 pub(crate) fn of_member(cluster: ClusterId, node: NodeId, what: &str) -> String {
     of_cluster(cluster, &format!("board/{node}/{what}"))
 }
 
-/// What the leader says of a service, and what it is told.
+/// The leader's state or command topic for a service.
 pub(crate) fn of_service(cluster: ClusterId, service: ServiceId, what: &str) -> String {
     of_cluster(cluster, &format!("service/{service}/{what}"))
 }
@@ -37,57 +37,57 @@ pub(crate) fn volume_device(volume: VolumeId) -> String {
     format!("bramble_volume_{volume}")
 }
 
-/// Where Home Assistant looks for a device, unless somebody told it otherwise.
+/// A device's discovery topic, under Home Assistant's default prefix.
 pub(crate) fn discovery(device: &str) -> String {
     format!("homeassistant/device/{device}/config")
 }
 
-/// How Home Assistant knows a board.
+/// The device identifier of a node.
 pub(crate) fn board_device(node: NodeId) -> String {
     format!("bramble_{node}")
 }
 
-/// How it knows a cluster.
+/// The device identifier of a cluster.
 pub(crate) fn cluster_device(cluster: ClusterId) -> String {
     format!("bramble_cluster_{cluster}")
 }
 
-/// How it knows a service.
+/// The device identifier of a service.
 pub(crate) fn service_device(service: ServiceId) -> String {
     format!("bramble_service_{service}")
 }
 
-/// What a message that reaches us is about. Others of the same form are nobody's.
+/// The parsed topic of an incoming message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Subject {
-    /// Home Assistant has started, or ends.
+    /// Home Assistant has started or is stopping.
     HomeAssistant,
-    /// Whether a board is there.
+    /// A node's availability.
     Availability(NodeId),
-    /// What a leader says of a member.
+    /// The leader's view of a node.
     Member(ClusterId, NodeId),
-    /// What a leader says of a service.
+    /// The state of a service.
     Service(ClusterId, ServiceId),
     /// The state of a replicated volume.
     Volume(ClusterId, VolumeId),
-    /// A board is to start again.
+    /// Reboots a node.
     Reboot(NodeId),
-    /// Whether a member is to take tasks.
+    /// Activates or drains a node.
     TakeTasks(ClusterId, NodeId),
-    /// Whether updates go ahead.
+    /// Holds or resumes updates.
     Updates(ClusterId),
-    /// How many replicas a service is to have.
+    /// Scales a service.
     Replicas(ClusterId, ServiceId),
-    /// A service's tasks are to start anew.
+    /// Restarts a service's tasks.
     Restart(ClusterId, ServiceId),
-    /// A service is to get the image that is offered.
+    /// Updates a service to the offered image.
     UpdateImage(ClusterId, ServiceId),
-    /// A board is to get the system that is offered.
+    /// Updates a node to the offered OS.
     UpdateSystem(ClusterId, NodeId),
 }
 
 impl Subject {
-    /// The cluster whose leader it concerns; `None` if it concerns somebody else.
+    /// The cluster whose leader handles this topic; `None` if it is not a cluster topic.
     pub(crate) fn cluster(self) -> Option<ClusterId> {
         match self {
             Self::HomeAssistant | Self::Availability(_) | Self::Reboot(_) => None,
@@ -103,7 +103,7 @@ impl Subject {
         }
     }
 
-    /// What a topic means; `None` if we know no such topic.
+    /// Parses a topic; `None` if it is unknown.
     pub(crate) fn of(topic: &str) -> Option<Self> {
         let levels: Vec<&str> = topic.splitn(LEVELS, '/').collect();
         Some(match levels.as_slice() {
@@ -146,7 +146,7 @@ impl Subject {
     }
 }
 
-/// What a board asks the broker for.
+/// The subscriptions of every node.
 pub(crate) fn for_board(node: NodeId, is_commanded: bool) -> Vec<String> {
     let mut filters = vec![STATUS.to_owned(), of_board(node, "availability")];
     if is_commanded {
@@ -155,8 +155,8 @@ pub(crate) fn for_board(node: NodeId, is_commanded: bool) -> Vec<String> {
     filters
 }
 
-/// What the leader asks for besides. What the broker kept of earlier leaders is among it, so that nothing
-/// is left of what has gone meanwhile.
+/// The leader's additional subscriptions. They cover earlier leaders' retained topics, so that
+/// stale ones can be cleared.
 pub(crate) fn for_leader(cluster: ClusterId, is_commanded: bool) -> Vec<String> {
     let mut filters = vec!["bramble/board/+/availability".to_owned()];
     filters.extend(
@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topics_mean_what_they_were_made_for_and_others_mean_nothing() {
+    fn topics_round_trip_and_unknown_ones_are_ignored() {
         let (cluster, node) = (ClusterId::from_random(1), NodeId::from_random(2));
         let service = ServiceId::from_random(3);
         for (topic, subject) in [
