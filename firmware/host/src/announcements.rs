@@ -1,4 +1,4 @@
-//! What the kernel announces of devices: that one came, that one went.
+//! Kernel uevents for added and removed devices.
 
 use std::{
     io,
@@ -15,31 +15,31 @@ use nix::{
     },
 };
 
-/// The kernel's own announcements; group 2 is udev's.
+/// The kernel's netlink multicast group; group 2 is udev's.
 const KERNEL_GROUP: u32 = 1;
-/// An announcement is a kilobyte or two.
+/// A typical uevent has one or two kilobytes.
 const MESSAGE_MAX: usize = 16 * 1024;
 
-/// What the kernel announces, from now on.
+/// A uevent subscription.
 #[derive(Debug)]
 pub struct Announcements {
     socket: OwnedFd,
     message: Vec<u8>,
 }
 
-/// What was heard.
+/// The result of one read.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Heard<'a> {
-    /// An announcement: `add@/devices/…`, then `KEY=value`, each ended by a zero.
+    /// A uevent: `add@/devices/…`, then `KEY=value` pairs, each NUL-terminated.
     Device(&'a [u8]),
-    /// More was announced than was read.
+    /// The socket buffer overflowed, and events were lost.
     TooMuch,
-    /// Nothing of the kernel's: any process may send.
+    /// No kernel message. Other processes can also send to the socket.
     Nothing,
 }
 
 impl Announcements {
-    /// Listens.
+    /// Subscribes to uevents.
     pub fn listen() -> io::Result<Self> {
         let socket = socket(
             AddressFamily::Netlink,
@@ -51,8 +51,8 @@ impl Announcements {
         Ok(Self { socket, message: vec![0; MESSAGE_MAX] })
     }
 
-    /// Waits until a device that has a file below `/dev` came or went, and `settle` for what belongs to
-    /// it: its parts are announced one by one.
+    /// Waits until a device node is added or removed, and then for `settle`, because one device
+    /// produces several uevents.
     pub fn wait_for_change(&mut self, settle: Duration) -> io::Result<()> {
         let is_change = |message: &[u8]| {
             message.split(|byte| *byte == 0).any(|word| word.starts_with(b"DEVNAME="))
@@ -67,7 +67,7 @@ impl Announcements {
         Ok(())
     }
 
-    /// Waits for the next announcement.
+    /// Waits for the next uevent.
     pub(crate) fn next(&mut self) -> io::Result<Heard<'_>> {
         match recvfrom::<NetlinkAddr>(self.socket.as_raw_fd(), &mut self.message) {
             Ok((length, Some(sender))) if sender.pid() == 0 => {

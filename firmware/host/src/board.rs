@@ -1,4 +1,4 @@
-//! What a board is: its name, model, platform and size. Does not change while it is up.
+//! Static host information: name, model, platform and resources.
 
 use std::{
     fs, io,
@@ -8,10 +8,10 @@ use std::{
 
 use bramble_cluster::{Labels, NodeDescription, Platform, Resources, format::Vocabulary};
 
-/// The engine label that carries the board's model, for people and for constraints.
+/// The engine label with the board's model, for display and placement constraints.
 const MODEL_LABEL: &str = "board.model";
 
-/// Where the kernel tells about the machine.
+/// The mount points of procfs and sysfs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sources {
     /// `/proc`.
@@ -26,32 +26,32 @@ impl Default for Sources {
     }
 }
 
-/// Something that every Linux machine tells could not be read.
+/// Standard Linux host information could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadBoardError {
     /// The file could not be read.
     #[error("cannot read {}", path.display())]
     Read {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// The file holds something unexpected.
+    /// The file has unexpected content.
     #[error("{} does not contain {what}", path.display())]
     Content {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// What was looked for.
+        /// The missing value.
         what: &'static str,
     },
 }
 
-/// What the node says of itself when it opens a session. Addresses are left to who knows them.
+/// The node description for a session. The caller adds the addresses.
 ///
-/// `hostname` is what the configuration says, if it says something. The board's model is added to
-/// `labels` as `board.model`, unless they have that already.
+/// `hostname` overrides the kernel's. The board's model is added to `labels` as `board.model`,
+/// unless that is already set.
 pub fn description(
     sources: &Sources,
     hostname: Option<&str>,
@@ -87,7 +87,7 @@ pub fn hostname(sources: &Sources) -> Result<String, ReadBoardError> {
     Ok(read(&sources.proc.join("sys/kernel/hostname"))?.trim().to_owned())
 }
 
-/// The id that the kernel drew at this boot.
+/// The kernel's random ID for this boot.
 pub fn boot_id(sources: &Sources) -> Result<String, ReadBoardError> {
     Ok(read(&sources.proc.join("sys/kernel/random/boot_id"))?.trim().to_owned())
 }
@@ -112,7 +112,7 @@ pub fn platform() -> Platform {
     Platform { os: std::env::consts::OS.to_owned(), architecture: architecture.to_owned() }
 }
 
-/// Processors and memory.
+/// The CPU count and total memory.
 pub fn resources(sources: &Sources) -> Result<Resources, ReadBoardError> {
     let path = sources.proc.join("stat");
     let cpus = read(&path)?

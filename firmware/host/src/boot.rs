@@ -1,7 +1,7 @@
-//! Process 1's work until the daemon can start: a list of named phases.
+//! The boot sequence of PID 1, up to the start of the daemon.
 //!
-//! Read [`run`]: it is the boot. Each phase takes what it needs, does one thing, and tells what it
-//! found. Nothing here ends the boot; a board without its disk still joins its cluster.
+//! [`run`] lists the phases. Each does one thing and reports its findings. No failure aborts the
+//! boot: a node without its disk still joins its cluster.
 
 mod cgroups;
 mod configuration;
@@ -35,25 +35,25 @@ use crate::{
 
 /// Names of modules that every board loads first, one per line.
 const BOOT_MODULES: &str = "boot.modules";
-/// What makes a light blink by itself; nothing asks for it.
+/// The LED timer trigger, which is not loaded automatically.
 const BLINKER: &str = "ledtrig-timer";
-/// How long the watchdog waits while booting: a repair of a big card moves on slowly.
+/// The watchdog timeout during boot. Repairing a large card makes slow progress.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long it waits afterwards; the most that a Raspberry Pi's can do by itself.
+/// The watchdog timeout after boot: the maximum of a Raspberry Pi's hardware.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What booting hands to the keeper.
+/// The result of the boot, for the supervisor.
 #[derive(Debug)]
 pub struct Boot {
-    /// What was done and found. Already saved in [`Places::bramble_run`].
+    /// The boot report, already saved in [`Places::bramble_run`].
     pub report: Report,
     /// The undecoded contents of the card's `bramble.toml`, if there is one.
     pub card: Option<Vec<u8>>,
-    /// The watchdog, armed: whoever holds it must feed it at least every 15 s.
+    /// The armed watchdog, which must be fed at least every 15 s.
     pub watchdog: Option<Watchdog>,
 }
 
-/// Boots this machine. Must be called by process 1, while it has one thread.
+/// Boots this machine. Must be called by PID 1 while it is single-threaded.
 pub fn run(built_at: Duration) -> Boot {
     let places = Places::default();
     let mut boot = Booting::begin();
@@ -75,7 +75,7 @@ pub fn run(built_at: Duration) -> Boot {
     let is_temporary = boot.phase("data", |found| {
         let is_temporary =
             data::open(&places, disk.as_ref(), found, &mut || feed(watchdog.as_mut()));
-        // The time of the last orderly end lies on what was just mounted.
+        // The time of the last clean shutdown is stored on the data partition.
         clock::raise_to_floor(built_at, &places, found);
         is_temporary
     });
@@ -85,7 +85,7 @@ pub fn run(built_at: Duration) -> Boot {
         memory::swap_to_memory(&places, &modules, found);
     });
     boot.phase("log", |found| panics::keep(&places, found));
-    // What the drivers of the first round have brought up since.
+    // Handle the devices that the first round of drivers has exposed.
     boot.phase("drivers", |found| {
         coldplug.load_new(&modules);
         found.problems.extend(coldplug.take_failures());
@@ -117,7 +117,7 @@ fn load_modules(places: &Places, findings: &mut Findings) -> (Modules, Coldplug)
     };
     let list = std::fs::read_to_string(places.image.join(BOOT_MODULES)).unwrap_or_default();
     std::thread::scope(|scope| {
-        // The kernel checks a signature for each, which takes far longer than all else about it.
+        // Load in parallel, because the kernel's signature check dominates the time.
         let modules = &modules;
         let load = |name| scope.spawn(move || modules.load(name));
         let names = list.lines().map(str::trim).filter(|line| !line.is_empty());
@@ -141,7 +141,7 @@ fn load_modules(places: &Places, findings: &mut Findings) -> (Modules, Coldplug)
     (modules, coldplug)
 }
 
-/// From here on the light can blink; a board whose light cannot is not worse for it.
+/// Starts the LED's boot pattern. Failures are harmless.
 fn show_booting(places: &Places, modules: &Modules) {
     if let Some(mut led) = Led::of_this_board(&places.sources) {
         let _ = modules.load(BLINKER);
@@ -160,15 +160,15 @@ fn arm_watchdog(places: &Places, findings: &mut Findings) -> Option<Watchdog> {
             Some(watchdog)
         }
         Err(error) => {
-            // Emulated boards have none, and somebody who reads this cannot plug one in.
+            // Not a health warning: emulated boards have no watchdog, and a user cannot add one.
             findings.note(chain(&error));
             None
         }
     }
 }
 
-/// Whether this system is on trial. One that had its trial already is left at once: the old slot
-/// boots by default again.
+/// Returns whether this is a trial boot. If the slot has used up its attempt, reboots into the old
+/// slot.
 fn know_slot(places: &Places, disk: Option<&Disk>, findings: &mut Findings) -> bool {
     let (Some(slot), Some(disk)) = (Slot::running(places), disk) else { return false };
     let mut card = match Card::open(disk.device()) {
@@ -199,7 +199,7 @@ fn feed(watchdog: Option<&mut Watchdog>) {
     }
 }
 
-/// A boot under way.
+/// A boot in progress.
 struct Booting {
     report: Report,
     began: Duration,
@@ -212,7 +212,7 @@ impl Booting {
         Self { report, began }
     }
 
-    /// Does one part of the boot and tells of it on the console.
+    /// Runs one phase and reports it on the console.
     fn phase<T>(&mut self, name: &str, work: impl FnOnce(&mut Findings) -> T) -> T {
         let started = clock::since_power_on();
         let mut findings = Findings::default();
@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_phase_is_reported_with_what_it_found() {
+    fn a_phase_is_reported_with_its_findings() {
         let mut boot = Booting::begin();
         let answer = boot.phase("disk", |found| {
             found.note("/dev/vda");

@@ -1,8 +1,8 @@
-//! The clock of a board that has no battery for one.
+//! The system clock on boards without a battery-backed RTC.
 //!
-//! At power-on the clock says 1970. It is set forwards to the latest time that is known to be past,
-//! the *floor*: when this system was built, or when the board last wrote the time down. Peers and
-//! time servers say the rest; setting the clock to what they say is [`step`].
+//! The clock starts at 1970. Boot advances it to the *floor*, the latest time known to have passed:
+//! the build time or the last saved time. [`step`] then applies corrections from peers and time
+//! servers.
 
 use std::{
     fs, io,
@@ -23,11 +23,11 @@ use crate::{
 
 /// The file whose modification time is the time that was saved.
 const FILE: &str = "clock";
-/// No system of ours with this source was built before: 21 November 2026.
+/// The earliest possible build time: 21 November 2026.
 const FIRST_BUILD: u64 = 1_795_219_200;
-/// A saved time beyond this is a mistake and no floor: 1 January 2100.
+/// The latest plausible time: 1 January 2100.
 const LATEST: u64 = 4_102_444_800;
-/// Clocks that differ by less are not worth a word.
+/// Smaller clock differences are ignored.
 const TOLERANCE: Duration = Duration::from_secs(1);
 
 /// The clock could not be set or the time not be saved.
@@ -38,11 +38,11 @@ pub enum ClockError {
     Set {
         /// Seconds since 1970.
         to: u64,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// The time is outside of what a clock can say.
+    /// The time is out of range.
     #[error("cannot set the clock to {to} s: out of range")]
     Absurd {
         /// Seconds since 1970.
@@ -51,15 +51,15 @@ pub enum ClockError {
     /// The file could not be written.
     #[error("cannot save the time in {}", path.display())]
     Save {
-        /// Which.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
 }
 
-/// Sets the system's clock, to `to` since 1970, forwards or backwards.
+/// Steps the system clock, in either direction, to `to` since the Unix epoch.
 pub fn step(to: Duration) -> Result<(), ClockError> {
     let seconds = to.as_secs();
     if seconds > LATEST {
@@ -69,21 +69,21 @@ pub fn step(to: Duration) -> Result<(), ClockError> {
         .map_err(|source| ClockError::Set { to: seconds, source: source.into() })
 }
 
-/// When this system was built, since 1970, or a time before that. `stated` is in seconds.
+/// A lower bound for the build time, since the Unix epoch. `stated` is in seconds.
 pub fn built_at(stated: Option<&str>) -> Duration {
     let build = stated.and_then(|text| text.parse().ok()).unwrap_or(FIRST_BUILD);
     Duration::from_secs(build.clamp(FIRST_BUILD, LATEST))
 }
 
-/// The latest time that is known to be past, since 1970. `data` is Bramble's folder on the data
-/// partition, `image` what the image says about itself.
+/// The latest time known to have passed, since the Unix epoch. `image` is the OS image's metadata
+/// directory, and `data` the data directory.
 pub fn floor(built_at: Duration, image: &Path, data: &Path) -> Duration {
     let times = [image.join("version"), data.join(FILE)].map(|path| written(&path));
     times.into_iter().flatten().fold(built_at, Duration::max)
 }
 
-/// Writes the time down for the next boot. Costs one small write: do it at an orderly end, and when
-/// a better time was learnt, but not often.
+/// Saves the time for the next boot. This writes to disk, so call it rarely: at a clean shutdown
+/// and after a correction.
 pub fn save(data: &Path) -> Result<(), ClockError> {
     let path = data.join(FILE);
     let saved = bramble_durable::PendingFile::create(&path).and_then(|pending| {
@@ -93,7 +93,7 @@ pub fn save(data: &Path) -> Result<(), ClockError> {
     saved.map_err(|source| ClockError::Save { path, source })
 }
 
-/// How long the machine has been up, with the kernel's own start.
+/// The uptime, including the kernel's boot.
 pub fn since_power_on() -> Duration {
     clock_gettime(ClockId::CLOCK_BOOTTIME).map(Duration::from).unwrap_or_default()
 }
@@ -112,7 +112,7 @@ pub(crate) fn raise_to_floor(built_at: Duration, places: &Places, findings: &mut
     }
 }
 
-/// When a file was last written, if that is a time.
+/// A file's modification time, if it is plausible.
 fn written(path: &Path) -> Option<Duration> {
     let time = fs::metadata(path).ok()?.modified().ok()?;
     let time = time.duration_since(SystemTime::UNIX_EPOCH).ok()?;
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn the_floor_is_the_latest_of_what_is_known() {
+    fn the_floor_is_the_latest_known_time() {
         let folder = tempfile::tempdir().unwrap();
         let (image, data) = (folder.path().join("image"), folder.path().join("data"));
         fs::create_dir_all(&image).unwrap();

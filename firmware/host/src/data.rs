@@ -1,8 +1,7 @@
 //! The data partition: found, grown, formatted, checked and repaired.
 //!
-//! [`open`] is level-triggered: it looks at what is there and does what is missing, so that a board
-//! whose power went at any point of it goes on at the next start. What cannot be mended ends in a
-//! `/data` of memory and a problem, never in a board that does not boot.
+//! [`open`] is level-triggered, so it resumes after a power cut at any point. An unrecoverable
+//! fault results in a tmpfs on `/data` and a health warning, never in a failed boot.
 //!
 //! Only a blank partition is formatted, unless the administrator requests it. The partition table
 //! changes only after the partition has been formatted or mounted.
@@ -47,15 +46,14 @@ use crate::{
 const PARTITION: u8 = 4;
 /// The image's empty file system.
 const TEMPLATE: &str = "data.ext4.gz";
-/// Set-user-id programs work: containers' files are here. Device files do not: theirs are on memory.
+/// Allows setuid, which container images need. Containers' device nodes are on tmpfs instead.
 const FLAGS: MsFlags = MsFlags::MS_NOATIME.union(MsFlags::MS_NODEV);
-/// The last 4 % are Bramble's, which gets them by `CAP_SYS_RESOURCE`. They are kept for a user who does not
-/// exist: ext4 would keep them for root, and most containers are root.
+/// Bramble uses the reserved 4 % through `CAP_SYS_RESOURCE`. `resuid` names a nonexistent user,
+/// because the default is root, and most containers run as root.
 const OPTIONS: &str = "data=ordered,errors=remount-ro,resuid=2147483646";
-/// A growth to 32 GiB would otherwise write 500 MiB of zeros in the hours after, for inodes that
-/// nobody needs.
+/// Otherwise, growing to 32 GiB would zero 500 MiB of unused inode tables in the following hours.
 const LAZY: &str = "noinit_itable";
-/// While it grows this must not hold, or those zeros are written there and then.
+/// Needed during a resize, which would otherwise zero the inode tables synchronously.
 const GROWING: &str = "init_itable";
 
 /// The card's data cannot be used.
@@ -141,8 +139,8 @@ impl OpenError {
     }
 }
 
-/// Mounts the card's data partition, and creates it first if there is none. Calls `pulse` while
-/// something takes long. Says whether `/data` is memory instead.
+/// Mounts the data partition, creating it if necessary. Calls `pulse` during long operations.
+/// Returns whether `/data` fell back to a tmpfs.
 pub fn open(
     places: &Places,
     disk: Option<&Disk>,
@@ -302,7 +300,7 @@ impl Opening<'_> {
         ));
     }
 
-    /// Grows the mounted file system to its partition. A failure costs space alone.
+    /// Grows the mounted file system to its partition. A failure only leaves space unused.
     fn grow(&mut self, disk: &Disk, partition: &Path) {
         let Some(extent) = disk.extent(PARTITION) else { return };
         let Some(superblock) = read_superblock(partition) else { return };
@@ -326,7 +324,7 @@ fn cannot_be(what: &'static str, device: &Path) -> impl FnOnce(io::Error) -> Ope
     move |source| OpenError::Disk { device: device.to_owned(), what, source }
 }
 
-/// Makes the kernel's idea of the data partition that of the table.
+/// Updates the kernel's extent of the data partition.
 fn tell_kernel(disk: &Disk, file: &File, wanted: Extent) -> io::Result<()> {
     let Some(known) = disk.extent(PARTITION) else {
         return ioctl::change_partition(file, PartitionChange::Add, PARTITION, wanted);
@@ -359,7 +357,7 @@ fn grow_mounted(folder: &Path, blocks: u64) -> io::Result<()> {
 }
 
 fn mount_data(partition: &Path, folder: &Path) -> Result<(), Errno> {
-    // The mount says it if the folder cannot be made.
+    // If this fails, the mount reports the error.
     let _ = fs::create_dir_all(folder);
     let has_quotas = read_superblock(partition).is_some_and(|it| it.has_quotas);
     let options = format!("{OPTIONS},{LAZY}{}", if has_quotas { ",prjquota" } else { "" });

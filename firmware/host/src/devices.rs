@@ -1,8 +1,8 @@
-//! The devices of a board that others may not have, and their names.
+//! Node-specific devices and their persistent names.
 //!
-//! The kernel names a stick by the order in which sticks came: `/dev/ttyUSB0`. Where udev runs, it also
-//! has a name that stays, `/dev/serial/by-id/…`, which people's files use. A card has no udev, so the
-//! same names are made here.
+//! The kernel numbers USB serial adapters in discovery order: `/dev/ttyUSB0`. Users' configurations
+//! rely on udev's persistent names in `/dev/serial/by-id`. An appliance has no udev, so this module
+//! creates the same names.
 
 use std::{
     collections::BTreeSet,
@@ -15,14 +15,14 @@ use bramble_cluster::{BoardDevice, UsbDevice, limits};
 
 use crate::Places;
 
-/// What the kernel says of a device is a line or a few.
+/// The size limit of a sysfs attribute.
 const TEXT_MAX: usize = 4096;
-/// A bus itself calls itself a device of Linux's.
+/// The Linux Foundation's vendor ID, which root hubs have.
 const HUB_VENDOR: u16 = 0x1d6b;
-/// Where lasting names of serial devices are, below `/dev`.
+/// The directory of persistent serial device names, below `/dev`.
 const SERIAL_NAMES: &str = "serial/by-id";
 
-/// What this board has, sorted by path.
+/// This node's devices, sorted by path.
 pub fn devices(places: &Places) -> Vec<BoardDevice> {
     let kinds = ["char", "block"].map(|kind| places.sources.sys.join("dev").join(kind));
     let entries = kinds.iter().flat_map(|folder| fs::read_dir(folder).into_iter().flatten());
@@ -33,8 +33,7 @@ pub fn devices(places: &Places) -> Vec<BoardDevice> {
     all
 }
 
-/// Gives devices their lasting names where nobody else does, and takes away those of devices that are
-/// gone.
+/// Creates persistent device names and removes stale ones. For hosts without udev.
 pub fn link(places: &Places, devices: &[BoardDevice]) -> io::Result<()> {
     let folder = places.dev.join(SERIAL_NAMES);
     let names = devices.iter().flat_map(|device| {
@@ -61,7 +60,7 @@ pub fn link(places: &Places, devices: &[BoardDevice]) -> io::Result<()> {
     Ok(())
 }
 
-/// What is behind `/sys/dev/char/188:0`; `None` for what every board has.
+/// The device at a path such as `/sys/dev/char/188:0`; `None` for devices that every node has.
 fn device(number: &Path) -> Option<BoardDevice> {
     let folder = fs::canonicalize(number).ok()?;
     let event = text(&folder, "uevent")?;
@@ -81,7 +80,7 @@ fn device(number: &Path) -> Option<BoardDevice> {
     Some(BoardDevice { path, names: names.into_iter().collect(), usb })
 }
 
-/// The nearest folder above that has a file of this name.
+/// The nearest ancestor directory that contains `file`.
 fn above(folder: &Path, file: &str) -> Option<PathBuf> {
     let found = folder.ancestors().find(|folder| folder.join(file).is_file());
     found.map(Path::to_owned)
@@ -93,7 +92,7 @@ fn usb(folder: &Path) -> Option<UsbDevice> {
     Some(UsbDevice { vendor: number("idVendor")?, product: number("idProduct")?, serial })
 }
 
-/// As udev names it: maker, product and serial number, then which part of the device it is.
+/// udev's name: manufacturer, product, serial number and interface.
 fn serial_name(folder: &Path, usb: &Path) -> Option<String> {
     let word = |file: &str, number: &str| {
         let said = text(usb, file).filter(|text| !text.is_empty());
@@ -110,7 +109,7 @@ fn serial_name(folder: &Path, usb: &Path) -> Option<String> {
     Some(format!("{name}-if{part}{port}"))
 }
 
-/// What may stand in a name stays; what else there is becomes `_`, and so do spaces.
+/// Replaces whitespace and disallowed characters with `_`.
 fn plain(text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
     let is_plain = |letter: char| letter.is_alphanumeric() || "#+-.:=@_".contains(letter);
@@ -127,7 +126,7 @@ mod tests {
     use super::*;
     use crate::Sources;
 
-    /// A board with a stick (`ttyUSB0`), the stick's bus, a console and pins.
+    /// A fixture with a USB serial adapter (`ttyUSB0`), its bus, a console and GPIO.
     fn places(root: &Path) -> Places {
         let sys = root.join("sys");
         let stick = sys.join("devices/usb1/1-1");
@@ -168,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stick_is_found_with_the_name_that_udev_gives_it() {
+    fn a_usb_serial_adapter_gets_its_udev_name() {
         let root = tempfile::tempdir().unwrap();
         let places = places(root.path());
         let found = devices(&places);

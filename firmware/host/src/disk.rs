@@ -1,7 +1,7 @@
-//! The card: the disk that this system lives on.
+//! The boot disk.
 //!
-//! It is found by what is on it, not by its name: the same image boots from a card, a USB disk, an
-//! NVMe drive or an emulated disk.
+//! It is identified by content, not by name, because the same image boots from an SD card, a USB
+//! disk, an NVMe drive or an emulated disk.
 
 mod boot_medium;
 
@@ -16,18 +16,18 @@ use std::{
 use self::boot_medium::BootMedium;
 use crate::{Places, findings::Findings};
 
-/// Bytes of a sector, as sysfs and the partition table count; whatever the disk's own are.
+/// The sector size in sysfs and the partition table, regardless of the physical one.
 pub const SECTOR: u64 = 512;
-/// The window, as a power of two, of a card's image that is compressed with zstd. Every program that
-/// writes cards grants 64 MiB without being asked, and the second slot repeats the first within them.
+/// The zstd window of a disk image, as a power of two. All flashing tools accept 64 MiB by default,
+/// which is enough to deduplicate the second slot against the first.
 pub const IMAGE_WINDOW_LOG: u32 = 26;
-/// The name of the card's first partition.
+/// The volume label of the first partition.
 const LABEL: &[u8; 11] = b"BRAMBLE    ";
-/// The pause between two looks.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Disks that are looked at, at most.
+/// The maximum number of disks that are examined.
 const DISKS_MAX: usize = 64;
-/// Disks that are memory, files or mappings of other disks.
+/// Name prefixes of virtual and other devices that cannot be the boot disk.
 const NO_CARD: &[&str] = &["loop", "ram", "zram", "dm-", "md", "sr", "fd", "nbd"];
 
 /// A disk of this machine.
@@ -43,7 +43,7 @@ pub struct Disk {
 pub struct Extent {
     /// The first sector.
     pub start: u64,
-    /// How many there are.
+    /// The number of sectors.
     pub length: u64,
 }
 
@@ -79,12 +79,12 @@ impl Disk {
         number(&self.folder.join("size"))
     }
 
-    /// Whether it refuses to be written: the switch of a card, or a card that has worn out.
+    /// Whether it is read-only, because of a write-protect switch or wear.
     pub fn is_read_only(&self) -> bool {
         number(&self.folder.join("ro")).is_some_and(|value| value != 0)
     }
 
-    /// Where the kernel believes one of its partitions to be.
+    /// The kernel's extent of a partition.
     pub fn extent(&self, number_of_partition: u8) -> Option<Extent> {
         let folder = self.folder.join(self.partition_name(number_of_partition));
         let start = number(&folder.join("start"))?;
@@ -125,7 +125,7 @@ impl Disk {
         }
     }
 
-    /// Every disk that is a card, those of a board's own slot first.
+    /// All disks with Bramble's label, USB disks last.
     fn cards(places: &Places) -> Vec<Self> {
         let Ok(folder) = fs::read_dir(places.sources.sys.join("block")) else { return Vec::new() };
         let mut names: Vec<String> = folder
@@ -154,7 +154,7 @@ fn has_label(partition: &Path) -> bool {
     read.is_ok() && is_labelled(&sector)
 }
 
-/// Looks at a FAT's first sector: the label lies elsewhere on FAT32 than on FAT16.
+/// Checks the label in a boot sector. Its offset differs between FAT32 and FAT16.
 fn is_labelled(sector: &[u8; 512]) -> bool {
     let is_boot_sector = sector[510..] == [0x55, 0xaa];
     let fat32 = sector[82..87] == *b"FAT32" && sector[71..82] == *LABEL;
@@ -162,7 +162,7 @@ fn is_labelled(sector: &[u8; 512]) -> bool {
     is_boot_sector && (fat32 || fat16)
 }
 
-/// The number that a file of sysfs says.
+/// Reads a numeric sysfs attribute.
 pub(crate) fn number(path: &Path) -> Option<u64> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_cards_the_one_that_was_flashed_in_a_reader_waits() {
+    fn a_card_in_a_usb_reader_is_chosen_last() {
         let (_root, places) = machine(&[("sda", "sda1", LABEL), ("vda", "vda1", LABEL)]);
         let mut findings = Findings::default();
         let card = Disk::wait_for_card(&places, &mut findings, &mut || {}).unwrap();

@@ -1,30 +1,29 @@
-//! FAT32, as much as it takes to find, read and replace one small file in the root folder.
+//! Minimal FAT32 support: finds, reads and replaces a small file in the root directory.
 //!
-//! Every number is bounded before it is used: the card may hold anything.
+//! The disk is untrusted, so every number is bounds-checked.
 //!
-//! Why not the crate `fatfs` (0.3.6)? An update is committed by overwriting the one sector of
-//! `autoboot.txt`: `fatfs` does not tell where a file lies, and writes times and flags in other
-//! sectors beside the file. On damaged volumes its arithmetic overflows (401 of 100,000 tried). So
-//! this reader serves the boot, updates and the command line, and the tests use `fatfs` to check
-//! its work.
+//! The `fatfs` crate (0.3.6) does not suffice. An update is committed by overwriting the single
+//! sector of `autoboot.txt`, but `fatfs` hides a file's location and also writes times and flags to
+//! other sectors. Its arithmetic overflows on corrupt volumes (401 of 100,000 tried). Boot, updates
+//! and the CLI therefore use this module, and tests check it against `fatfs`.
 
 use std::{fmt, io};
 
 use crate::update::{Medium, SECTOR};
 
-/// Bytes that a file or the root folder may have.
+/// The size limit of a file and of the root directory.
 const BYTES_MAX: u64 = 1 << 20;
-/// Bytes of a folder's entry.
+/// The size of a directory entry.
 const ENTRY: usize = 32;
-/// Entries that a long name takes at most.
+/// The maximum number of entries for a long name.
 const LONG_PIECES_MAX: u8 = 20;
-/// Bits of a table's entry that are the cluster's number; the others are kept as they are.
+/// The cluster number in a FAT entry. The other bits are reserved and preserved.
 const CLUSTER_BITS: u32 = 0x0fff_ffff;
-/// From here on an entry says that the chain ends.
+/// This and higher values mark the end of a chain.
 const CHAIN_END: u32 = 0x0fff_fff8;
-/// The attribute bits of folders and volume names.
+/// The attribute bits of directories and volume labels.
 const NO_FILE: u8 = 0x18;
-/// What pads the file: to TOML these are empty lines.
+/// The padding byte, which TOML reads as empty lines.
 const PADDING: u8 = b'\n';
 
 /// The first partition of a card cannot be read or written.
@@ -33,25 +32,25 @@ pub enum Fat32Error {
     /// The medium cannot be read.
     #[error("cannot read at byte {at}")]
     Read {
-        /// Where.
+        /// The byte offset.
         at: u64,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
     /// The medium cannot be written.
     #[error("cannot write at byte {at}")]
     Write {
-        /// Where.
+        /// The byte offset.
         at: u64,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// The partition holds something else.
+    /// The partition is not FAT32.
     #[error("the first partition has no FAT32 file system: {0}")]
     NotFat32(&'static str),
-    /// The file system contradicts itself.
+    /// The file system is corrupt.
     #[error("the file system on the first partition is corrupt: {0}; flash the card again")]
     Damaged(&'static str),
     /// The file is not there.
@@ -60,7 +59,7 @@ pub enum Fat32Error {
     /// The file is not one sector long.
     #[error("{name} has {size} bytes: expected 512")]
     NotOneSector {
-        /// Which.
+        /// The file's name.
         name: String,
         /// Its length.
         size: u32,
@@ -68,7 +67,7 @@ pub enum Fat32Error {
     /// The file is larger than any that Bramble writes.
     #[error("{0} is larger than {BYTES_MAX} bytes")]
     TooLarge(String),
-    /// There is no room.
+    /// There are not enough free clusters.
     #[error("the first partition is full: remove any files that you added")]
     Full,
 }
@@ -76,7 +75,7 @@ pub enum Fat32Error {
 /// A FAT32 volume on a medium.
 pub struct Volume<'a> {
     medium: &'a mut dyn Medium,
-    /// Where the sector with the number of free clusters is.
+    /// The offset of the FSInfo sector.
     info_at: Option<u64>,
     table_at: u64,
     table_bytes: u64,
@@ -88,11 +87,11 @@ pub struct Volume<'a> {
     root: u32,
 }
 
-/// A file in the root folder.
+/// A file in the root directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     name: String,
-    /// Where its entry is.
+    /// The offset of its directory entry.
     at: u64,
     /// Its first cluster; 0 if it has none.
     first: u32,
@@ -106,11 +105,10 @@ impl fmt::Debug for Volume<'_> {
 }
 
 impl<'a> Volume<'a> {
-    /// The volume that takes `length` bytes of `medium` from `start` on; both are multiples of
-    /// [`SECTOR`].
+    /// Opens the volume at `start`. Both `start` and `length` are multiples of [`SECTOR`].
     ///
     /// # Errors
-    /// If it cannot be read, or is no sound FAT32.
+    /// If it is unreadable or not valid FAT32.
     pub fn open(medium: &'a mut dyn Medium, start: u64, length: u64) -> Result<Self, Fat32Error> {
         let sector = read(medium, start, SECTOR)?;
         let byte = |at: usize| u64::from(sector[at]);
@@ -157,10 +155,10 @@ impl<'a> Volume<'a> {
         })
     }
 
-    /// The file `name` in the root folder, whatever the case of its letters.
+    /// Finds a file in the root directory, ignoring case.
     ///
     /// # Errors
-    /// If it is not there, or the folder cannot be read.
+    /// If it does not exist, or the directory is unreadable.
     pub fn find(&mut self, name: &str) -> Result<Entry, Fat32Error> {
         let missing = || Fat32Error::NoFile(name.to_owned());
         let mut long = LongName::default();
@@ -190,10 +188,10 @@ impl<'a> Volume<'a> {
         Err(Fat32Error::Damaged("unterminated root directory"))
     }
 
-    /// Which sector of the medium holds the file, whose length must be that of one.
+    /// The sector number, on the medium, of a file that is exactly one sector long.
     ///
     /// # Errors
-    /// If it is longer or shorter, or said to lie where the volume is not.
+    /// If the file has another size, or lies outside the volume.
     pub fn only_sector(&self, entry: &Entry) -> Result<u64, Fat32Error> {
         if u64::from(entry.size) != SECTOR {
             return Err(Fat32Error::NotOneSector { name: entry.name.clone(), size: entry.size });
@@ -201,10 +199,10 @@ impl<'a> Volume<'a> {
         Ok(self.place(entry.first)? / SECTOR)
     }
 
-    /// What the file holds.
+    /// Reads a file.
     ///
     /// # Errors
-    /// If it is too large, or cannot be read.
+    /// If it is too large or unreadable.
     pub fn read(&mut self, entry: &Entry) -> Result<Vec<u8>, Fat32Error> {
         let size = u64::from(entry.size);
         if size > BYTES_MAX {
@@ -222,11 +220,10 @@ impl<'a> Volume<'a> {
         Ok(content)
     }
 
-    /// Writes `content` in place of what the file holds, and line ends up to its former length: it
-    /// never becomes shorter.
+    /// Overwrites a file. It never shrinks: shorter content is padded with newlines.
     ///
     /// # Errors
-    /// If it is too large, there is no room, or the medium cannot be read or written.
+    /// If the content is too large, the volume is full, or I/O fails.
     pub fn replace(&mut self, entry: &Entry, content: &[u8]) -> Result<(), Fat32Error> {
         let former = usize::try_from(entry.size).unwrap_or(usize::MAX);
         if content.len().max(former) as u64 > BYTES_MAX {
@@ -250,7 +247,7 @@ impl<'a> Volume<'a> {
         changed.first = chain.first().copied().unwrap_or(0);
         changed.size = u32::try_from(padded.len()).map_err(|_| Fat32Error::Full)?;
         if changed != *entry {
-            // The content must be on the card before the folder's entry says that it is.
+            // Flush the content before the directory entry refers to it.
             self.flush()?;
             let [a, b, c, d] = changed.first.to_le_bytes();
             self.write(changed.at + 20, &[c, d])?;
@@ -274,13 +271,13 @@ impl<'a> Volume<'a> {
             self.set_next(last, *first)?;
         }
         if let Some(info_at) = self.info_at.filter(|_| !taken.is_empty()) {
-            // "Unknown": whoever needs the number of free clusters counts them.
+            // Mark the free cluster count as unknown, so that readers recompute it.
             self.write(info_at + 488, &u32::MAX.to_le_bytes())?;
         }
         Ok(())
     }
 
-    /// Free clusters, as many as asked for.
+    /// Finds `count` free clusters.
     fn free(&mut self, count: usize) -> Result<Vec<u32>, Fat32Error> {
         let mut found = Vec::new();
         for first in (0..self.cluster_end).step_by(1_024) {
@@ -342,13 +339,13 @@ impl<'a> Volume<'a> {
         Ok(self.data_at + (u64::from(self.bounded(cluster)?) - 2) * self.cluster_bytes)
     }
 
-    /// The cluster, if the volume has it.
+    /// Checks that a cluster number is in range.
     fn bounded(&self, cluster: u32) -> Result<u32, Fat32Error> {
         let has = (2..self.cluster_end).contains(&cluster);
         has.then_some(cluster).ok_or(Fat32Error::Damaged("broken cluster chain"))
     }
 
-    /// Writes bytes anywhere, by the sectors that they are in.
+    /// Writes unaligned bytes with a read-modify-write of their sectors.
     fn write(&mut self, at: u64, bytes: &[u8]) -> Result<(), Fat32Error> {
         let start = at - at % SECTOR;
         let end = (at + bytes.len() as u64).next_multiple_of(SECTOR);
@@ -377,7 +374,7 @@ fn file_entry(name: &str, at: u64, entry: &[u8; ENTRY]) -> Entry {
 /// A long name, gathered from the entries before the file's own.
 #[derive(Debug, Default)]
 struct LongName {
-    /// What the next piece's number must be; the pieces come last first.
+    /// The next entry's sequence number. The entries are stored in reverse order.
     expected: u8,
     checksum: u8,
     letters: Vec<u16>,
@@ -406,7 +403,7 @@ impl LongName {
         self.letters = piece;
     }
 
-    /// The name of the file whose own entry this is.
+    /// The file name, given the short entry that follows the long-name entries.
     fn name(self, entry: &[u8; ENTRY]) -> String {
         let sum = |sum: u8, byte: &u8| sum.rotate_right(1).wrapping_add(*byte);
         let checksum = entry[..11].iter().fold(0, sum);

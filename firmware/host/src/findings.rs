@@ -1,29 +1,29 @@
-//! What a phase of the boot has to say: in the boot's report, and on the console at once.
+//! The output of a boot phase, for the boot report and the console.
 
 use crate::consoles::Consoles;
 
-/// What a phase did and what it found wrong.
+/// A phase's summary and health warnings.
 #[derive(Debug, Default)]
 pub struct Findings {
-    /// What was done, if that is worth saying.
+    /// An optional summary of its work.
     pub note: Option<String>,
-    /// Sentences for the owner.
+    /// Health warnings for the administrator.
     pub problems: Vec<String>,
 }
 
 impl Findings {
-    /// Says what was done; the last one said stands.
+    /// Sets the summary, replacing any earlier one.
     pub(crate) fn note(&mut self, text: impl Into<String>) {
         self.note = Some(text.into()).filter(|text| !text.is_empty());
     }
 
-    /// Says what is wrong, to the owner of the board.
+    /// Adds a health warning.
     pub(crate) fn problem(&mut self, text: impl Into<String>) {
         self.problems.push(text.into());
     }
 }
 
-/// A line on the console. One that cannot be written is lost: there is nobody to tell.
+/// Prints a line on the console. A failure is ignored, because there is nowhere to report it.
 pub(crate) fn say(line: &str) {
     Consoles::print(line);
 }

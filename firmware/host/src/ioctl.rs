@@ -1,4 +1,4 @@
-//! What the kernel offers by `ioctl` and system calls that no crate wraps, made safe.
+//! Safe wrappers for the ioctls and system calls that no dependency covers.
 //!
 //! All of this crate's unsafe code is here.
 
@@ -55,7 +55,7 @@ nix::ioctl_read!(watchdog_support, b'W', 0, WatchdogInfo);
 nix::ioctl_read!(watchdog_keep_alive, b'W', 5, c_int);
 nix::ioctl_readwrite!(watchdog_set_timeout, b'W', 6, c_int);
 
-/// What the kernel is told about a partition; its numbers are the kernel's.
+/// The `BLKPG` operations, with the kernel's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PartitionChange {
     Add = 1,
@@ -63,7 +63,7 @@ pub(crate) enum PartitionChange {
     Resize = 3,
 }
 
-/// Tells the kernel about a partition of a disk. The table on the disk is not touched.
+/// Changes the kernel's view of a partition, but not the table on the disk.
 pub(crate) fn change_partition(
     disk: impl AsFd,
     change: PartitionChange,
@@ -93,14 +93,14 @@ pub(crate) fn change_partition(
     Ok(())
 }
 
-/// Grows a mounted ext4 to a number of its blocks; `inside` is any file or folder on it.
+/// Grows a mounted ext4 file system to `blocks`. `inside` is any file or directory on it.
 pub(crate) fn resize_ext4(inside: impl AsFd, blocks: u64) -> io::Result<()> {
     // SAFETY: the descriptor is open, and the kernel reads the one number that is passed.
     unsafe { ext4_resize(inside.as_fd().as_raw_fd(), &raw const blocks) }?;
     Ok(())
 }
 
-/// What a watchdog calls itself.
+/// The watchdog driver's identity string.
 pub(crate) fn watchdog_identity(watchdog: BorrowedFd<'_>) -> io::Result<String> {
     let mut info = WatchdogInfo { options: 0, firmware_version: 0, identity: [0; 32] };
     // SAFETY: the descriptor is open, and the structure is laid out as the kernel's, which fills it.
@@ -109,7 +109,7 @@ pub(crate) fn watchdog_identity(watchdog: BorrowedFd<'_>) -> io::Result<String> 
     Ok(name.to_string_lossy().into_owned())
 }
 
-/// Makes a watchdog wait for so many seconds.
+/// Sets a watchdog's timeout.
 pub(crate) fn watchdog_timeout(watchdog: BorrowedFd<'_>, seconds: u32) -> io::Result<()> {
     let mut seconds = c_int::try_from(seconds).unwrap_or(c_int::MAX);
     // SAFETY: the descriptor is open, and the kernel reads and writes the one number.
@@ -117,7 +117,7 @@ pub(crate) fn watchdog_timeout(watchdog: BorrowedFd<'_>, seconds: u32) -> io::Re
     Ok(())
 }
 
-/// Tells a watchdog that all is well.
+/// Sends a keep-alive to a watchdog.
 pub(crate) fn watchdog_feed(watchdog: BorrowedFd<'_>) -> io::Result<()> {
     let mut unused = 0;
     // SAFETY: the descriptor is open; the kernel ignores the number.
@@ -125,19 +125,19 @@ pub(crate) fn watchdog_feed(watchdog: BorrowedFd<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Swaps to a device, before devices of lower priority.
+/// Enables swap on a device. Devices with a higher priority are used first.
 pub(crate) fn swap_on(device: &Path, priority: u16) -> io::Result<()> {
     let path = CString::new(device.as_os_str().as_bytes())?;
     let flags = SWAP_PREFER | c_int::from(priority) & SWAP_PRIORITY;
     let path: *const c_char = path.as_ptr();
-    // SAFETY: the path is a string that ends, and lives until the call has returned.
+    // SAFETY: the path is NUL-terminated and outlives the call.
     let result = unsafe { libc::swapon(path, flags) };
     Errno::result(result)?;
     Ok(())
 }
 
-/// Restarts the machine with words for its firmware (reboot(2), `LINUX_REBOOT_CMD_RESTART2`).
-/// Returns only if the kernel refuses.
+/// Reboots with an argument for the firmware (reboot(2), `LINUX_REBOOT_CMD_RESTART2`). Returns only
+/// on failure.
 pub(crate) fn reboot_with(words: &str) -> io::Result<()> {
     let words = CString::new(words)?;
     // SAFETY: the magic numbers are reboot(2)'s, and the kernel reads the string and keeps nothing.

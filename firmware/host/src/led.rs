@@ -1,30 +1,30 @@
-//! The board's light, and what it says.
+//! The status LED.
 //!
-//! The kernel blinks by itself: a sign is set once and costs nothing while it shows.
+//! The kernel's timer trigger does the blinking, so a pattern needs no work once it is set.
 
 use std::{fs, io, path::PathBuf};
 
 use crate::{Sources, profile};
 
-/// Names of the light next to the card, as device trees have them.
+/// The names of the activity LED in device trees.
 const NAMES: &[&str] = &["ACT", "led0", "act", "green:act"];
 
-/// What the light says.
+/// A state that the LED shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Sign {
-    /// The board is booting: quick blinking.
+    /// Booting: fast blinking.
     Booting,
-    /// It looks for its cluster: slow blinking.
+    /// Discovering a cluster: slow blinking.
     Seeking,
-    /// It is a member: on.
+    /// Cluster member: on.
     Member,
-    /// It leads: on, with a short gap.
+    /// Leader: on, with a short gap.
     Leader,
-    /// It needs its owner: off, with a short flash.
+    /// Needs attention: off, with a short flash.
     Fault,
 }
 
-/// How a sign is shown.
+/// A blink pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Pattern {
     On,
@@ -44,7 +44,7 @@ impl Sign {
     }
 }
 
-/// A board's light.
+/// A board's status LED.
 #[derive(Debug)]
 pub struct Led {
     folder: PathBuf,
@@ -52,14 +52,13 @@ pub struct Led {
 }
 
 impl Led {
-    /// The light of the board that this is.
+    /// This board's status LED, if it has one.
     pub fn of_this_board(sources: &Sources) -> Option<Self> {
         let name = profile::of_this_board(sources).and_then(|it| it.leds.status.as_deref());
         Self::find(sources, name)
     }
 
-    /// The light of a board: the one its profile names, or the one next to the card. Boards
-    /// without one have `None`.
+    /// Finds the LED that the profile names, or else the activity LED.
     pub fn find(sources: &Sources, profile: Option<&str>) -> Option<Self> {
         let folder = sources.sys.join("class/leds");
         let names = profile.into_iter().chain(NAMES.iter().copied());
@@ -67,7 +66,7 @@ impl Led {
         Some(Self { folder: found, shown: None })
     }
 
-    /// Shows a sign. The same one again is not shown anew, so that its blinking goes on evenly.
+    /// Shows a state. Repeating the current one does nothing, so that the blinking stays even.
     pub fn show(&mut self, sign: Sign) -> io::Result<()> {
         if self.shown == Some(sign) {
             return Ok(());
@@ -79,7 +78,7 @@ impl Led {
                 self.write("brightness", brightest.as_deref().map_or("1", str::trim))?;
             }
             Pattern::Blink(on, off) => {
-                // Its files are there once the trigger is chosen.
+                // The delay attributes exist only after the trigger is selected.
                 self.write("trigger", "timer")?;
                 self.write("delay_on", &on.to_string())?;
                 self.write("delay_off", &off.to_string())?;
@@ -129,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_profile_knows_better_and_a_dark_board_has_none() {
+    fn the_profile_selects_the_led_and_a_board_may_have_none() {
         let (_sys, sources) = board(&["PWR", "ACT"]);
         let led = Led::find(&sources, Some("PWR")).unwrap();
         assert!(led.folder.ends_with("PWR"));

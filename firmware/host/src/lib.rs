@@ -1,30 +1,28 @@
-//! The board as a machine: being its operating system, what it is, and what its sensors say.
+//! The operating system layer: boot, shutdown, host information and sensors.
 //!
-//! Owns process 1's work up to the daemon ([`boot::run`]) and after it ([`power`]): mounts, kernel
-//! modules, the clock, the disk, memory, the watchdog, the light. Owns every look into `/proc` and
-//! `/sys` that is not about a container or a network.
+//! This crate owns the work of PID 1 before the daemon ([`boot::run`]) and after it ([`power`]):
+//! mounts, kernel modules, clock, disk, memory, watchdog and status LED. It also owns all access to
+//! `/proc` and `/sys` that is not about containers or networking.
 //!
 //! # Terms
-//! - **sources**: the folders that are read, `/proc` and `/sys` but for tests.
-//! - **places**: the sources and every other folder that booting uses.
-//! - **vitals**: sensor values of the moment, [`bramble_cluster::Vitals`].
-//! - **phase**: a named part of booting, with its time. There are twelve, always in one order.
-//! - **problem**: a sentence for the owner about something that is not as it should be, with which
-//!   the board runs on.
-//! - **card**: the disk whose first partition is a FAT named `BRAMBLE`, whatever its kind.
-//! - **slot**: one of the card's two partitions that a board can boot from, [`slot::Slot`].
-//! - **data partition**: the card's fourth, the only thing that is written in operation.
-//! - **profile**: what is known of a kind of board, a file in `hardware/`.
+//! - **sources**: `/proc` and `/sys`, which tests replace.
+//! - **places**: the sources and all other paths that boot uses.
+//! - **vitals**: current sensor readings, [`bramble_cluster::Vitals`].
+//! - **phase**: a named, timed part of the boot. There are twelve, in a fixed order.
+//! - **problem**: a health warning for the administrator. It does not stop the node.
+//! - **card**: the boot disk, of any type. Its first partition is a FAT volume labelled `BRAMBLE`.
+//! - **slot**: one of the two A/B boot partitions, [`slot::Slot`].
+//! - **data partition**: the fourth partition, and the only one written in normal operation.
+//! - **profile**: the description of a board model, a file in `hardware/`.
 //!
 //! # Invariants
-//! - Booting does not fail and does not panic. What goes wrong becomes a problem.
-//! - Nothing found on a disk is believed: every number is bounded before it is used.
+//! - Boot neither fails nor panics. Faults become health warnings.
+//! - Disk content is untrusted: every number is bounds-checked before use.
 //! - The data partition is formatted only if it is blank, or once at the administrator's request.
-//! - A power cut at any moment leaves a card that boots: what makes a new file system whole is
-//!   written last.
-//! - Process 1 has one thread whenever a phase ends: the keeper that it becomes starts programs,
-//!   which is only safe without others.
-//! - A sensor that is missing is left out; it is never an error and never a made-up value.
+//! - The disk stays bootable after a power cut at any point: a new superblock is written last.
+//! - PID 1 is single-threaded at the end of each phase, because it becomes the supervisor, which
+//!   can only then fork safely.
+//! - A missing sensor is omitted. It never causes an error or an invented value.
 
 #![deny(unsafe_code)]
 

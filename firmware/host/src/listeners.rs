@@ -1,4 +1,4 @@
-//! Programs of this machine that wait for others to connect.
+//! The host's listening sockets.
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
@@ -6,28 +6,28 @@ use bramble_cluster::PortProtocol;
 
 use crate::board::Sources;
 
-/// TCP's state of a socket that waits for connections, as the kernel writes it.
+/// `TCP_LISTEN` in `/proc/net/tcp`.
 const LISTENS: &str = "0A";
-/// UDP's of one that is connected to nobody.
+/// The state of an unconnected UDP socket.
 const UNCONNECTED: &str = "07";
-/// From here on the kernel gives ports to programs that ask others over UDP, and these look the same.
+/// The start of the ephemeral port range, in which UDP clients look like listeners.
 const FIRST_GIVEN: u16 = 32_768;
 
 /// Port 53 of 127.0.0.53 and 127.0.0.54, which systemd-resolved keeps when the port is published.
 const STUB_RESOLVERS: [&str; 2] = ["3500007F:0035", "3600007F:0035"];
 
-/// A socket that others may connect to.
+/// A listening socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Listener {
     /// TCP or UDP.
     pub protocol: PortProtocol,
     /// Its port.
     pub port: u16,
-    /// The kernel's number of the socket.
+    /// The socket's inode.
     inode: u64,
 }
 
-/// All listeners in the machine's own network, not those in containers with one of their own.
+/// All listeners in the host's network namespace.
 pub fn listeners(sources: &Sources) -> BTreeSet<Listener> {
     let tables = [
         ("tcp", PortProtocol::Tcp),
@@ -59,7 +59,7 @@ fn listener(line: &str, protocol: PortProtocol) -> Option<Listener> {
 }
 
 impl Listener {
-    /// The name of the program that has it; `None` if it is gone, or the kernel's own.
+    /// The name of the owning process; `None` if it has exited or the socket is the kernel's.
     pub fn program(&self, sources: &Sources) -> Option<String> {
         let folder = holders(self.inode, sources).next()?;
         let name = fs::read_to_string(folder.join("comm")).ok()?;
@@ -67,7 +67,7 @@ impl Listener {
     }
 }
 
-/// The processes that have a socket open, by their folders in `/proc`.
+/// The `/proc` directories of the processes that have a socket open.
 pub(crate) fn holders(inode: u64, sources: &Sources) -> impl Iterator<Item = PathBuf> {
     let socket = format!("socket:[{inode}]");
     let processes = fs::read_dir(&sources.proc).into_iter().flatten().flatten();
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn who_only_asks_does_not_listen() {
+    fn client_sockets_are_not_listeners() {
         let line = |local: &str, state: &str| {
             format!(
                 "  1: {local} 00000000:0000 {state} 00000000:00000000 00:00000000 00000000 0 0 77 2"

@@ -38,14 +38,14 @@ pub enum MailboxError {
     Request(PathBuf, #[source] io::Error),
 }
 
-/// What slows a board down.
+/// The firmware's undervoltage and throttling flags.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Throttled {
     flags: u32,
 }
 
 impl Throttled {
-    /// What the firmware's number means: bits 0 to 3 are now, 16 to 19 since the start.
+    /// Wraps the firmware's value: bits 0 to 3 are current, and 16 to 19 have occurred since boot.
     pub fn from_flags(flags: u32) -> Self {
         Self { flags }
     }
@@ -55,12 +55,12 @@ impl Throttled {
         self.flags & 1 != 0
     }
 
-    /// Whether the processor is slowed down now, by heat or voltage.
+    /// Whether the CPU is currently throttled, because of heat or undervoltage.
     pub fn is_slowed(self) -> bool {
         self.flags & 0b1110 != 0
     }
 
-    /// What is or was wrong, for the owner.
+    /// Health warnings for current and past conditions.
     pub fn problems(self) -> Vec<String> {
         let says = |bit: u32, now: &str, before: &str| {
             if self.flags & 1 << bit != 0 {
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_slows_a_board_down_is_said_to_its_owner() {
+    fn throttling_flags_become_health_warnings() {
         let now = Throttled::from_flags(0x5_0005);
         assert!(now.is_undervolted() && now.is_slowed());
         assert_eq!(now.problems().len(), 2);

@@ -1,4 +1,4 @@
-//! Compressed memory to swap to: a board of 512 MiB runs what needs 700, and no card is worn.
+//! zram swap, which fits a 700 MiB workload on a 512 MiB board without wearing the SD card.
 
 use std::{
     fs::{self, OpenOptions},
@@ -8,21 +8,21 @@ use std::{
 
 use crate::{Places, board::kibibytes, disk::number, findings::Findings, ioctl, modules::Modules};
 
-/// The first compressed disk; its module makes it.
+/// The device that the zram module creates.
 const NAME: &str = "zram0";
-/// What compresses well and quickly enough, best first.
+/// The compression algorithms, in order of preference.
 const ALGORITHMS: &[&str] = &["zstd", "lz4", "lzo-rle", "lzo"];
 /// Used before any other swap.
 const PRIORITY: u16 = 100;
-/// Where the header of a swap area begins; before it is room for a boot loader.
+/// The offset of the swap header, after the space reserved for a boot loader.
 const HEADER: usize = 1024;
 const SIGNATURE: &[u8; 10] = b"SWAPSPACE2";
 
-/// Makes half of the memory's size of compressed swap.
+/// Enables zram swap of half the memory size.
 pub(crate) fn swap_to_memory(places: &Places, modules: &Modules, findings: &mut Findings) {
     let block = places.sources.sys.join("block").join(NAME);
     if !block.exists() && modules.load("zram").is_err() {
-        // A kernel without it; the board has less memory to give, and nothing is wrong with it.
+        // A kernel without zram is not a fault.
         return;
     }
     match swap_on(places) {
@@ -58,7 +58,7 @@ fn size_of_swap(memory: u64, page: usize) -> u64 {
     memory / 2 / page * page
 }
 
-/// `lzo [lzo-rle] zstd`: what the kernel has, in brackets what it would take.
+/// Chooses from the kernel's list, such as `lzo [lzo-rle] zstd`. Brackets mark the current one.
 fn best_algorithm(offered: &str) -> Option<&'static str> {
     let has = |name: &str| {
         offered.split_ascii_whitespace().any(|word| word.trim_matches(['[', ']']) == name)
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_best_algorithm_there_is_is_taken() {
+    fn the_best_available_algorithm_is_chosen() {
         assert_eq!(best_algorithm("lzo [lzo-rle] lz4 zstd \n"), Some("zstd"));
         assert_eq!(best_algorithm("lzo [lzo-rle]"), Some("lzo-rle"));
         assert_eq!(best_algorithm("deflate"), None);

@@ -1,5 +1,5 @@
-//! What the kernel counts and measures of the board, by the names that node_exporter gave it: dashboards look
-//! for those. What this board's kernel does not tell is left out.
+//! Host metrics under node_exporter's names, which existing dashboards expect. Metrics that the
+//! kernel lacks are omitted.
 
 mod disks;
 mod interfaces;
@@ -17,8 +17,8 @@ use nix::sys::utsname::uname;
 
 use crate::board::Sources;
 
-/// Reads everything, as it is now. `hostname` is what the cluster calls the board, `data` the folder that holds
-/// its data. Interfaces whose names begin with `links` are containers', and left out.
+/// Collects all metrics. `hostname` is the node's name in the cluster, and `data` its data
+/// directory. Container interfaces, whose names start with `links`, are omitted.
 pub fn metrics(sources: &Sources, hostname: &str, data: &Path, links: &str) -> Vec<Metric> {
     let read = |name: &str| fs::read_to_string(sources.proc.join(name)).unwrap_or_default();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

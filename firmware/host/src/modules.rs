@@ -1,7 +1,7 @@
-//! Kernel modules: by name, by what the hardware calls itself, and when the kernel asks.
+//! Loads kernel modules by name, by modalias and at the kernel's request.
 //!
-//! A board has no `modprobe` or `udev`. Modules stay compressed; the kernel unpacks what it is
-//! given. What is there already, inside the kernel or loaded before, is no work and no error.
+//! An appliance has no `modprobe` or `udev`. Modules stay compressed, and the kernel decompresses
+//! them. Loading a built-in or already loaded module succeeds and does nothing.
 
 mod alias;
 mod coldplug;
@@ -32,8 +32,8 @@ use crate::Places;
 
 /// `MODULE_INIT_COMPRESSED_FILE` of linux/module.h, which nix has no name for.
 const COMPRESSED: ModuleInitFlags = ModuleInitFlags::from_bits_retain(4);
-/// What modules are told. NFS asks servers to tell it of changes in folders; some that do not know how answer the
-/// first look into each folder with an error. A module ignores what it does not know.
+/// Default module parameters; a module ignores unknown ones. NFS directory delegations are off,
+/// because some servers without them fail the first lookup in each directory.
 const PARAMETERS: &[(&str, &str)] = &[
     ("nfsv4", "directory_delegations=N"),
     // This only sizes a memory pool, which by default takes 40 MiB.
@@ -44,9 +44,9 @@ const PARAMETERS: &[(&str, &str)] = &[
     // but implements only for other chips, so that WPA2/WPA3 networks could not be joined.
     ("brcmfmac", "roamoff=1 feature_disable=0x2282000"),
 ];
-/// The program that the kernel runs when it wants a module: a link to this binary.
+/// The kernel's module loading helper: a link to this binary.
 const MODPROBE: &str = "/sbin/modprobe";
-/// Files of the index are read up to here; Debian's whole one has 2 MiB.
+/// The size limit of an index file. Debian's full index has 2 MiB.
 const INDEX_BYTES_MAX: u64 = 16 << 20;
 
 /// The modules of one kernel release.
@@ -63,38 +63,38 @@ pub enum LoadError {
     /// There are no modules for the kernel that runs.
     #[error("the directory {} has no modules.dep", folder.display())]
     Index {
-        /// Where they were looked for.
+        /// The module directory.
         folder: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// Nothing goes by this name.
+    /// No module has this name or alias.
     #[error("kernel module {name} not found")]
     Unknown {
-        /// What was asked for.
+        /// The requested name.
         name: String,
     },
-    /// The file could not be read, or the kernel would not have it.
+    /// The file is unreadable, or the kernel rejected it.
     #[error("failed to load kernel module {name}")]
     Refused {
-        /// Which.
+        /// The module's name.
         name: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
 }
 
 impl Modules {
-    /// The modules of the kernel that runs.
+    /// The modules of the running kernel.
     pub fn of_this_kernel(places: &Places) -> Result<Self, LoadError> {
         let release = fs::read_to_string(places.sources.proc.join("sys/kernel/osrelease"));
         let release = release.unwrap_or_default();
         Self::of_folder(places, places.modules.join(release.trim()))
     }
 
-    /// No modules: what is in the kernel must do.
+    /// An empty index, which leaves only the built-in drivers.
     pub fn none(places: &Places) -> Self {
         let index = Index::default();
         Self { places: places.clone(), folder: places.modules.clone(), index }
@@ -113,8 +113,7 @@ impl Modules {
         Ok(Self { places: places.clone(), folder, index })
     }
 
-    /// Loads what goes by a name or an alias, with everything it needs. Says how many modules that
-    /// were.
+    /// Loads a module and its dependencies by name or alias. Returns the number of modules loaded.
     pub fn load(&self, name: &str) -> Result<usize, LoadError> {
         let names = self.index.named(name);
         if names.is_empty() {
@@ -130,7 +129,7 @@ impl Modules {
         Ok(loaded)
     }
 
-    /// Loads what drives a device that calls itself so; nothing, if nothing does.
+    /// Loads the drivers that match a modalias, if any.
     fn load_for(&self, modalias: &str) -> Result<usize, LoadError> {
         let mut loaded = 0;
         for name in self.index.matching(modalias) {
@@ -139,7 +138,7 @@ impl Modules {
         Ok(loaded)
     }
 
-    /// From now on the kernel's own requests come to [`modprobe_main`].
+    /// Routes the kernel's module requests to [`modprobe_main`].
     pub fn serve_the_kernel(&self) -> io::Result<()> {
         fs::write(self.places.sources.proc.join("sys/kernel/modprobe"), MODPROBE)
     }
@@ -153,7 +152,7 @@ impl Modules {
             let parameters = parameters(&step.name, &self.places.command_line());
             match insert(&self.folder.join(&step.path), parameters) {
                 Ok(()) => loaded += 1,
-                // A soft dependency is a wish.
+                // A soft dependency is optional.
                 Err(_) if step.is_soft => {}
                 Err(source) => return Err(LoadError::Refused { name: step.name, source }),
             }
@@ -161,13 +160,13 @@ impl Modules {
         Ok(loaded)
     }
 
-    /// Whether a module is ready. One that is being loaded is not: the kernel makes whoever loads
-    /// it again wait until it is.
+    /// Whether a module is live. One that is still initializing is not, and loading it again blocks
+    /// until it is.
     fn is_loaded(&self, name: &str) -> bool {
         let folder = self.places.sources.sys.join("module").join(alias::canonical(name));
         match fs::read_to_string(folder.join("initstate")) {
             Ok(state) => state.trim() == "live",
-            // Modules inside the kernel have a folder, if they have parameters, and no state.
+            // Built-in modules have no `initstate`, and a directory only if they have parameters.
             Err(_) => folder.exists(),
         }
     }
@@ -187,7 +186,7 @@ pub fn modprobe_main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     };
     let mut seen = BTreeSet::new();
     let is_done = names.iter().filter(|name| seen.insert(*name)).all(|name| {
-        // The kernel asks for much that it can do without, and tells nobody of what it lacks.
+        // Fail silently: the kernel requests many optional modules.
         modules.load(name).is_ok()
     });
     if is_done { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -207,7 +206,7 @@ fn insert(path: &Path, parameters: String) -> io::Result<()> {
     let is_compressed = path.extension().is_some_and(|extension| extension != "ko");
     let flags = if is_compressed { COMPRESSED } else { ModuleInitFlags::empty() };
     match finit_module(&file, &CString::new(parameters)?, flags) {
-        // Somebody else was quicker; the kernel has waited until it is ready.
+        // A concurrent load won, and the kernel has waited for it to finish.
         Ok(()) | Err(Errno::EEXIST) => Ok(()),
         Err(error) => Err(error.into()),
     }

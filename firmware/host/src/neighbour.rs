@@ -1,4 +1,4 @@
-//! Who speaks to a program of this machine from this machine.
+//! Identifies the process at the other end of a local TCP connection.
 
 use std::{
     fs,
@@ -9,16 +9,16 @@ use std::{
 
 use crate::{board::Sources, listeners::holders};
 
-/// TCP's state of a connection, as the kernel writes it.
+/// `TCP_ESTABLISHED` in `/proc/net/tcp`.
 const CONNECTED: &str = "01";
-/// The socket's owner that may do all.
+/// Root's UID.
 const ROOT: &str = "0";
 
-/// Whether a connection that came from this machine was opened by a program that root runs on the machine
-/// itself, in no container: not even in one that uses the machine's network. `peer` is its end, `own` ours.
+/// Whether a local connection was opened by a root process outside any container, including those
+/// on the host network. `peer` is the client's address, and `own` the server's.
 ///
-/// Ports tell connections apart, and of those that share both every one must be root's: the kernel's table
-/// writes addresses in too many ways to trust a comparison.
+/// Connections are matched by their ports, and every match must be root's: the kernel's table has
+/// too many address formats for a reliable comparison.
 pub fn is_of_the_machine(peer: SocketAddr, own: SocketAddr, sources: &Sources) -> bool {
     let tables = ["tcp", "tcp6"].map(|name| sources.proc.join("net").join(name));
     let tables = tables.map(|table| fs::read_to_string(table).unwrap_or_default());
@@ -55,8 +55,7 @@ impl End {
     }
 }
 
-/// Whether all processes that have a socket see this machine's files, and there is one. A container has
-/// files of its own.
+/// Whether a socket has at least one holder, and all holders share this process's mount namespace.
 fn is_outside_of_containers(inode: u64, sources: &Sources) -> bool {
     let files = |process: &Path| fs::metadata(process.join("ns/mnt")).map(|it| it.ino()).ok();
     let own = files(&sources.proc.join("self"));
@@ -74,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_of_the_machine_is_known_while_it_has_its_connection() -> std::io::Result<()> {
+    fn a_host_process_is_recognized_while_connected() -> std::io::Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let client = TcpStream::connect(listener.local_addr()?)?;
         let (server, peer) = listener.accept()?;
@@ -87,11 +86,11 @@ mod tests {
     }
 
     #[test]
-    fn what_a_container_holds_is_none_of_the_machines() -> std::io::Result<()> {
+    fn a_containers_socket_is_not_trusted() -> std::io::Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let client = TcpStream::connect(listener.local_addr()?)?;
         let (server, peer) = listener.accept()?;
-        // A machine whose own files are others than those of the process that has the socket.
+        // Simulate a host whose mount namespace differs from the socket holder's.
         let proc = tempfile::tempdir()?;
         let own = std::process::id().to_string();
         symlink("/proc/self/net", proc.path().join("net"))?;

@@ -1,4 +1,4 @@
-//! What the kernel said before it died, kept where it can be read afterwards.
+//! Saves kernel panic logs from pstore.
 
 use std::{
     fs::{self, File},
@@ -11,12 +11,12 @@ use nix::mount::MsFlags;
 
 use crate::{Places, boot::mount_one, findings::Findings};
 
-/// The folder in Bramble's data.
+/// The subdirectory of the data directory.
 pub(crate) const FOLDER: &str = "panics";
-/// What the kernel has left of one panic: some parts of some kilobytes.
+/// Limits for one panic, which leaves a few records of a few kilobytes.
 const RECORDS_MAX: usize = 64;
 const RECORD_BYTES_MAX: u64 = 128 * 1024;
-/// Files that are kept; the oldest go.
+/// The maximum number of saved files. The oldest are deleted.
 const KEPT_MAX: usize = 16;
 
 /// Moves the records of the last panic, if the board could keep any, to the data partition.
@@ -40,8 +40,7 @@ pub(crate) fn keep(places: &Places, findings: &mut Findings) {
     }
 }
 
-/// Says how many records there were. One that was kept is removed from the kernel's store, which is
-/// small.
+/// Returns the number of records. Saved records are removed from pstore, which is small.
 fn move_records(store: &Path, kept: &Path) -> io::Result<usize> {
     let mut records = files(store)?;
     records.retain(|path| name(path).starts_with("dmesg-"));
@@ -82,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_moved_and_the_oldest_go() {
+    fn records_are_moved_and_the_oldest_deleted() {
         let root = tempfile::tempdir().unwrap();
         let (store, kept) = (root.path().join("pstore"), root.path().join("data/panics"));
         fs::create_dir_all(&store).unwrap();

@@ -1,25 +1,25 @@
-//! Where booting finds and puts things.
+//! The paths that boot uses.
 
 use std::path::PathBuf;
 
 use crate::Sources;
 
-/// The folders and files that booting uses; [`Places::default`] is where they are on a board.
+/// The paths that boot uses. [`Places::default`] has those of an appliance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Places {
     /// `/proc` and `/sys`.
     pub sources: Sources,
     /// `/dev`.
     pub dev: PathBuf,
-    /// The folder with a folder of modules for each kernel release.
+    /// Contains a module directory for each kernel release.
     pub modules: PathBuf,
-    /// What the image says about itself: version, modules to load, the empty data file system.
+    /// The OS image's metadata: version, modules to load, and the data file system template.
     pub image: PathBuf,
     /// Where the card's first partition is mounted.
     pub card: PathBuf,
     /// Where the data partition is mounted.
     pub data: PathBuf,
-    /// What lives as long as this boot.
+    /// Runtime files, which last until the next boot.
     pub run: PathBuf,
     /// The program that repairs the data file system.
     pub checker: PathBuf,
@@ -41,17 +41,17 @@ impl Default for Places {
 }
 
 impl Places {
-    /// Bramble's own folder on the data partition.
+    /// Bramble's data directory.
     pub fn bramble(&self) -> PathBuf {
         self.data.join("bramble")
     }
 
-    /// Bramble's own folder for what a start ends.
+    /// Bramble's run directory.
     pub fn bramble_run(&self) -> PathBuf {
         self.run.join("bramble")
     }
 
-    /// The words that the kernel was started with.
+    /// The kernel command line, split into words.
     pub fn command_line(&self) -> Vec<String> {
         let text = std::fs::read_to_string(self.sources.proc.join("cmdline")).unwrap_or_default();
         text.split_ascii_whitespace().map(str::to_owned).collect()

@@ -1,4 +1,4 @@
-//! The orderly end of a board.
+//! Clean shutdown and reboot.
 
 use std::{
     fs,
@@ -21,19 +21,19 @@ use nix::{
 
 use crate::{Places, boot::say, clock, ioctl};
 
-/// The file with words for the firmware, below `/run`.
+/// The file with the reboot argument, below `/run`.
 pub(crate) const ARGUMENT: &str = "bramble/reboot-argument";
-/// How long processes have to end by themselves. Containers and the daemon have had theirs.
+/// The grace period after SIGTERM. Containers and the daemon have already had their own.
 const GRACE: Duration = Duration::from_secs(2);
-/// How long those that were killed have to be gone: one may hang in a disk that does.
+/// The wait after SIGKILL. A process may be stuck in disk I/O.
 const KILLED_GRACE: Duration = Duration::from_secs(2);
-/// The pause between two looks.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Mounts that are undone, at most.
+/// The maximum number of mounts to unmount.
 const MOUNTS_MAX: usize = 4096;
 
-/// Ends every other process and brings all that was written to the disk. Afterwards the power may
-/// go. Does nothing unless called by process 1.
+/// Terminates all other processes and flushes the disks, so that power can be cut. Does nothing
+/// unless called by PID 1.
 pub fn settle(places: &Places) {
     if process::id() != 1 {
         return;
@@ -55,10 +55,9 @@ pub fn settle(places: &Places) {
     sync();
 }
 
-/// Restarts the board. Call [`settle`] first.
+/// Reboots. Call [`settle`] first.
 ///
-/// With the words that stand in `reboot-argument` in Bramble's run folder, if there are any, for the
-/// kernel to pass on to the firmware.
+/// Passes the content of `reboot-argument` in the run directory, if any, to the firmware.
 pub fn reboot() -> ! {
     let words = fs::read_to_string(Places::default().run.join(ARGUMENT)).unwrap_or_default();
     if !words.is_empty()
@@ -78,12 +77,12 @@ fn finish(mode: RebootMode) -> ! {
     loop {
         let Err(error) = end(mode);
         say(&format!("problem: failed to reboot or power off: {error}"));
-        // A board without a way to switch off stays here; the watchdog may think otherwise.
+        // A board that cannot power off stays here, unless the watchdog resets it.
         thread::sleep(Duration::from_secs(10));
     }
 }
 
-/// Asks, then kills. From process 1, -1 is everybody else.
+/// Sends SIGTERM, then SIGKILL. From PID 1, the PID -1 addresses all other processes.
 fn end_all_processes() {
     for (signal, grace) in [(Signal::SIGTERM, GRACE), (Signal::SIGKILL, KILLED_GRACE)] {
         let everybody = Pid::from_raw(-1);
@@ -101,7 +100,7 @@ fn end_all_processes() {
     }
 }
 
-/// A file system that is in use still, made read-only: nothing of it is lost.
+/// Remounts a busy file system read-only, so that no data is lost.
 fn seal(mount_point: &Path) {
     let flags = MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
     if let Err(error) = mount(None::<&str>, mount_point, None::<&str>, flags, None::<&str>) {
@@ -109,7 +108,7 @@ fn seal(mount_point: &Path) {
     }
 }
 
-/// The mount points at and below some folders, in the order they can be unmounted in.
+/// The mount points at and below `folders`, in unmount order.
 fn mounts_below(mountinfo: &str, folders: &[&Path]) -> Vec<PathBuf> {
     let points = mountinfo.lines().filter_map(|line| line.split(' ').nth(4));
     let mut points: Vec<PathBuf> = points
@@ -117,12 +116,12 @@ fn mounts_below(mountinfo: &str, folders: &[&Path]) -> Vec<PathBuf> {
         .filter(|point| folders.iter().any(|folder| point.starts_with(folder)))
         .take(MOUNTS_MAX)
         .collect();
-    // What was mounted last is on top.
+    // Later mounts cover earlier ones.
     points.reverse();
     points
 }
 
-/// `mountinfo` writes blanks in octal.
+/// Decodes the octal escapes of `mountinfo`.
 fn unescape(point: &str) -> String {
     point.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\")
 }

@@ -1,4 +1,4 @@
-//! What is known of this kind of board: the files of `hardware/`, compiled in.
+//! Board profiles: the files in `hardware/`, compiled in.
 
 use std::{fs, sync::LazyLock};
 
@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use crate::Sources;
 
-/// Every board that is described.
+/// The source of every profile.
 const FILES: &[&str] = &[
     include_str!("../../../hardware/qemu-arm64.toml"),
     include_str!("../../../hardware/qemu-x86_64.toml"),
@@ -20,28 +20,28 @@ const FILES: &[&str] = &[
     include_str!("../../../hardware/raspberry-pi-zero-2-w.toml"),
 ];
 
-/// What QEMU's PC goes by; it has no device tree.
+/// The `compatible` string for QEMU's PC, which has no device tree.
 const QEMU_PC: &str = "qemu,q35";
 
 /// A kind of board, as far as the firmware needs to know it; the image builder reads more.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Profile {
-    /// What people call it.
+    /// The display name.
     pub name: String,
-    /// What its device tree says it is, any of these.
+    /// The device tree `compatible` strings that it matches.
     pub compatible: Vec<String>,
     /// The chip, as in `bcm2711`.
     #[serde(default)]
     pub soc: Option<String>,
-    /// Its lights.
+    /// Its LEDs.
     #[serde(default)]
     pub leds: Leds,
 }
 
-/// Names of lights in `/sys/class/leds`.
+/// LED names in `/sys/class/leds`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 pub struct Leds {
-    /// The one that shows what the board does.
+    /// The status LED.
     #[serde(default)]
     pub status: Option<String>,
 }
@@ -55,7 +55,7 @@ pub fn of_this_board(sources: &Sources) -> Option<&'static Profile> {
     best(&PROFILES, &compatible(sources))
 }
 
-/// What the device tree says this board is, the most exact first.
+/// This board's `compatible` strings, most specific first.
 pub(crate) fn compatible(sources: &Sources) -> Vec<String> {
     let bytes = fs::read(sources.proc.join("device-tree/compatible")).unwrap_or_default();
     let names = bytes.split(|byte| *byte == 0).filter(|name| !name.is_empty());
@@ -67,13 +67,13 @@ pub(crate) fn compatible(sources: &Sources) -> Vec<String> {
     names
 }
 
-/// Who made the board, as a PC's firmware has it.
+/// The DMI system vendor.
 fn board_maker(sources: &Sources) -> String {
     let name = fs::read_to_string(sources.sys.join("class/dmi/id/sys_vendor"));
     name.unwrap_or_default().trim().to_owned()
 }
 
-/// The profile that knows the most exact of a board's names.
+/// The profile that matches the most specific of `names`.
 fn best<'a>(profiles: &'a [Profile], names: &[String]) -> Option<&'a Profile> {
     names.iter().find_map(|name| profiles.iter().find(|profile| profile.compatible.contains(name)))
 }
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_file_is_a_profile_and_none_claims_anothers_board() {
+    fn all_profiles_parse_and_none_overlap() {
         let mut seen = std::collections::BTreeSet::new();
         for text in FILES {
             let profile: Profile = toml::from_str(text).unwrap();
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn every_board_in_the_folder_is_compiled_in() {
+    fn every_profile_file_is_compiled_in() {
         let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../hardware");
         let files = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
         let boards = files.filter(|path| {
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_exact_name_decides() {
+    fn the_most_specific_compatible_string_wins() {
         let profile = |name: &str, compatible: &str| Profile {
             name: name.to_owned(),
             compatible: vec![compatible.to_owned()],

@@ -1,15 +1,15 @@
-//! How much room the disk has left, in words for its owner.
+//! Health warnings for low disk space.
 
 use std::path::Path;
 
 /// A disk with less than a tenth left, and less than this, is nearly full.
 const NEARLY_FULL: u64 = 2 << 30;
-/// With less than a fiftieth left, and less than this, it is full: images are refused before that, and the
-/// rest is for what the cluster has to note.
+/// A disk with less than 2 % free, and less than this, is full. Images are rejected earlier, which
+/// leaves the rest for cluster state.
 const FULL: u64 = 64 << 20;
 
-/// What is wrong with the disk that a folder is on, if little is left of it. It names no number, which would
-/// change all the time.
+/// A warning if the disk that holds `folder` is low on space. It contains no figure, which would
+/// change constantly.
 pub fn shortage(folder: &Path) -> Option<&'static str> {
     let space = rustix::fs::statvfs(folder).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_is_told_to_be_nearly_full_before_it_is() {
+    fn the_nearly_full_warning_precedes_the_full_one() {
         let begins = |free, total| judge(free, total).and_then(|text| text.split(':').next());
         assert_eq!(begins(3 << 30, 32 << 30), None);
         assert_eq!(begins(1 << 30, 32 << 30), Some("the disk is nearly full"));

@@ -1,4 +1,4 @@
-//! What a board's sensors say just now.
+//! Sensor readings.
 
 use std::{fs, path::PathBuf};
 
@@ -9,15 +9,15 @@ use crate::{
     mailbox::Mailbox,
 };
 
-/// Reads the sensors; processor load is what happened since the reading before.
+/// Reads the sensors. CPU load is averaged since the previous reading.
 #[derive(Debug)]
 pub struct Sensors {
     sources: Sources,
-    /// The folder whose file system is looked at.
+    /// The directory whose file system usage is reported.
     data: PathBuf,
-    /// The thermal zone that is the processor's, found once.
+    /// The CPU's thermal zone, found once.
     thermometer: Option<PathBuf>,
-    /// Whom to ask where there is no thermal zone: some kernels have none for a Raspberry Pi.
+    /// The fallback temperature source: some kernels have no thermal zone for a Raspberry Pi.
     firmware: Option<Mailbox>,
     processor: Option<ProcessorTime>,
 }
@@ -29,8 +29,8 @@ struct ProcessorTime {
     total: u64,
 }
 
-/// How many percent of its life the board's card has used at least. An eMMC tells it, in tenths and for two
-/// kinds of cells; an SD card does not.
+/// A lower bound for flash wear, in percent. eMMC reports it in steps of 10 % for two cell types;
+/// SD cards do not report it.
 pub fn card_wear(sources: &Sources) -> Option<u8> {
     let told = |card| {
         std::fs::read_to_string(sources.sys.join(format!("block/mmcblk{card}/device/life_time")))
@@ -49,7 +49,7 @@ impl Sensors {
         Self { sources, data, thermometer, firmware, processor }
     }
 
-    /// A reading. What a sensor does not tell stays zero or `None`.
+    /// Takes a reading. Unavailable values are zero or `None`.
     pub fn read(&mut self) -> Vitals {
         let before = self.processor;
         self.processor = read_processor(&self.sources);
@@ -87,7 +87,7 @@ impl Sensors {
     }
 }
 
-/// The thermal zone that measures the processor, or else the first there is.
+/// The CPU's thermal zone, or else the first one.
 fn find_thermometer(sources: &Sources) -> Option<PathBuf> {
     let folder = fs::read_dir(sources.sys.join("class/thermal")).ok()?;
     let mut zones: Vec<PathBuf> = folder

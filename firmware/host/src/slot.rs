@@ -1,4 +1,4 @@
-//! Which of the card's two systems is running.
+//! Identifies the running A/B slot.
 
 use std::{fmt, fs};
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Places;
 
-/// The word of the kernel's command line that names the slot, where no firmware does.
+/// The kernel parameter that names the slot if the firmware does not.
 const WORD: &str = "bramble.slot=";
 
 /// One of the card's two partitions that a board can boot from.
@@ -45,7 +45,7 @@ impl Slot {
         }
     }
 
-    /// The slot that this kernel came from: what the firmware says, or else the command line.
+    /// The running slot, according to the firmware or else the kernel command line.
     pub fn running(places: &Places) -> Option<Self> {
         let told = places.sources.proc.join("device-tree/chosen/bootloader/partition");
         let by_firmware = fs::read(told)
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn the_firmware_knows_better_than_the_command_line() {
+    fn the_firmware_overrides_the_command_line() {
         let (_root, by_firmware) = places("quiet bramble.slot=a\n", Some(&[0, 0, 0, 3]));
         assert_eq!(Slot::running(&by_firmware), Some(Slot::B));
         let (_root, by_words) = places("bramble.slot=b bramble.slot=a", Some(&[0, 0, 0, 1]));
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_is_its_partition() {
+    fn slots_map_to_partitions() {
         for slot in [Slot::A, Slot::B] {
             assert_eq!(Slot::of_partition(slot.partition().into()), Some(slot));
             assert_eq!(slot.other().other(), slot);

@@ -1,23 +1,23 @@
-//! Updates of the operating system: what arrives, where it goes, and which slot boots next.
+//! A/B updates of the operating system.
 //!
-//! A card has two slots. An update is written into the one that does not run ([`install`]), tried
-//! once ([`TryBoot`]) and kept ([`Card::commit`]) when it is healthy. Otherwise the old slot boots
-//! again by itself, whatever happens: power cut, panic, hang, a daemon that never gets well.
+//! An update is written to the inactive slot ([`install`]), booted once ([`TryBoot`]) and committed
+//! ([`Card::commit`]) when it is healthy. After a power cut, a panic, a hang or a daemon that stays
+//! unhealthy, the old slot boots automatically.
 //!
 //! # Terms
 //! - **update file**: a signed [`Header`] and the compressed bytes of a slot, see `bramble-update`.
-//! - **default**: the slot that the firmware boots when nobody asks for another.
-//! - **trial**: a slot other than the default runs. Nothing else is a trial, and it needs no record:
-//!   what runs and is not the default is kept once it has proven healthy, or given up by a reboot.
-//! - **boot settings**: the administrator's overlays and kernel arguments, [`BootSettings`]. A change
-//!   is tried in a copy of the running slot, and an update inherits them.
-//! - **counter**: grows with each update that is published. A board never goes back to a lower one.
+//! - **default**: the slot that the firmware normally boots.
+//! - **trial**: any boot of the non-default slot, so it needs no record. It is committed once
+//!   healthy, or rolled back by a reboot.
+//! - **boot settings**: the administrator's overlays and kernel arguments, [`BootSettings`]. A
+//!   change is tried in a copy of the running slot, and an update inherits them.
+//! - **counter**: increases with each published update. A node rejects a lower one.
 //!
 //! # Invariants
-//! - Nothing of a file is believed before its header's signature is verified, and nothing of a slot
-//!   is tried before it was read back from the disk with the digest that the header names.
+//! - No part of a file is trusted before its header's signature is verified, and no slot is booted
+//!   before it has been read back and matched against the header's digest.
 //! - The running slot is never written, and neither is the default one.
-//! - Each change of what boots next is one sector, written in one piece.
+//! - Each change of the next boot slot is an atomic write of one sector.
 
 mod attempts;
 mod autoboot;

@@ -1,7 +1,7 @@
-//! The watchdog: hardware that resets the board unless it is fed.
+//! The hardware watchdog, which resets the board unless it is fed.
 //!
-//! It is armed by opening it. Whoever holds a [`Watchdog`] feeds it while all makes progress, and
-//! for no other reason: a board that hangs is reset by being left alone.
+//! Opening the device arms it. Feed a [`Watchdog`] only while the system makes progress, so that a
+//! hang causes a reset.
 
 use std::{
     fs::{File, OpenOptions},
@@ -15,7 +15,7 @@ use crate::ioctl;
 
 /// The first watchdog of a machine.
 const DEVICE: &str = "watchdog";
-/// Written before closing, it says that closing is meant (linux/Documentation/watchdog).
+/// The magic close character (linux/Documentation/watchdog).
 const FAREWELL: &[u8] = b"V";
 
 /// An armed watchdog.
@@ -27,7 +27,7 @@ pub struct Watchdog {
     identity: String,
 }
 
-/// There is no watchdog, or it is another's.
+/// The watchdog is missing or in use.
 #[derive(Debug, thiserror::Error)]
 #[error("no watchdog at {}", path.display())]
 pub struct OpenWatchdogError {
@@ -37,8 +37,7 @@ pub struct OpenWatchdogError {
 }
 
 impl Watchdog {
-    /// Arms the watchdog in a folder of devices, to wait for `timeout` from now on and after every
-    /// feeding. One that cannot wait so long keeps its own time.
+    /// Arms the watchdog in `dev`. If it does not support `timeout`, it keeps its current one.
     pub fn open(dev: &Path, timeout: Duration) -> Result<Self, OpenWatchdogError> {
         let path = dev.join(DEVICE);
         let file = OpenOptions::new()
@@ -53,35 +52,35 @@ impl Watchdog {
         Ok(watchdog)
     }
 
-    /// A second handle of it, which feeds it by writing a byte.
+    /// Duplicates the handle. Writing a byte to it feeds the watchdog.
     ///
     /// # Errors
-    /// If the process has no file left to open.
+    /// If the process is out of file descriptors.
     pub fn share(&self) -> io::Result<File> {
         self.file.try_clone()
     }
 
-    /// What its driver calls it.
+    /// The driver's identity string.
     pub fn identity(&self) -> &str {
         &self.identity
     }
 
-    /// Asks it to wait for another time.
+    /// Changes the timeout.
     pub fn set_timeout(&mut self, timeout: Duration) {
         let seconds = u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX);
         // A watchdog that rejects the request keeps its current timeout.
         let _ = ioctl::watchdog_timeout(self.file.as_fd(), seconds);
     }
 
-    /// Gives it its time again. If that fails, it resets the board, which is what it is for.
+    /// Restarts the timer. A failure is not reported, because the resulting reset is intended.
     pub fn feed(&mut self) {
         if ioctl::watchdog_feed(self.file.as_fd()).is_err() {
-            // Some drivers take a write and no request.
+            // Some drivers support writes but not the ioctl.
             let _ = self.file.write_all(b"\0");
         }
     }
 
-    /// Stops it, so that the board may be without anybody to feed it. Some cannot be stopped.
+    /// Stops the watchdog, if its driver allows that.
     pub fn disarm(mut self) {
         let _ = self.file.write_all(FAREWELL);
     }
@@ -94,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_watchdog_that_takes_no_request_is_fed_by_writing() {
+    fn a_watchdog_without_ioctls_is_fed_by_writing() {
         let dev = tempfile::tempdir().unwrap();
         assert!(Watchdog::open(dev.path(), Duration::from_secs(15)).is_err());
         fs::write(dev.path().join(DEVICE), "").unwrap();

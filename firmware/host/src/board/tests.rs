@@ -1,8 +1,8 @@
-//! Boards read from made-up `/proc` and `/sys` folders, and from the machine's own.
+//! Tests against fixture `/proc` and `/sys` trees, and against the real ones.
 
 use super::*;
 
-/// A made-up machine: files by path below its root.
+/// Creates a fixture tree from relative paths and their content.
 pub(crate) fn machine(files: &[(&str, &str)]) -> (tempfile::TempDir, Sources) {
     let root = tempfile::tempdir().expect("a folder");
     for (path, content) in files {
@@ -24,7 +24,7 @@ const PI: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn a_board_says_what_it_is() {
+fn a_node_describes_its_hardware() {
     let (_root, sources) = machine(PI);
     let labels: Labels = [("room".to_owned(), "kitchen".to_owned())].into();
     let description = description(&sources, None, "0.1.0", labels).expect("a description");
@@ -38,7 +38,7 @@ fn a_board_says_what_it_is() {
 }
 
 #[test]
-fn the_configuration_has_the_last_word_on_name_and_labels() {
+fn the_configuration_overrides_hostname_and_labels() {
     let (_root, sources) = machine(PI);
     let labels: Labels = [("board.model".to_owned(), "mine".to_owned())].into();
     let description = description(&sources, Some("pi-1"), "0.1.0", labels).expect("a description");
@@ -47,7 +47,7 @@ fn the_configuration_has_the_last_word_on_name_and_labels() {
 }
 
 #[test]
-fn a_machine_that_does_not_tell_is_named_by_the_file() {
+fn errors_name_the_unreadable_file() {
     let (_root, sources) = machine(&PI[..1]);
     let error = resources(&sources).expect_err("no meminfo").to_string();
     assert!(error.starts_with("cannot read ") && error.ends_with("proc/meminfo"), "{error}");

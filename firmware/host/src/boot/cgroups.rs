@@ -4,16 +4,16 @@ use std::fs;
 
 use crate::{Places, findings::Findings};
 
-/// Without one of these a limit of a service would silently not hold.
+/// Without these, a service's limits would silently not be enforced.
 const NEEDED: &[&str] = &["cpu", "memory", "pids"];
 
-/// Hands every controller that the kernel has to the cgroups below the root.
+/// Enables every available controller for the children of the root cgroup.
 pub(super) fn enable_controllers(places: &Places, findings: &mut Findings) {
     let root = places.sources.sys.join("fs/cgroup");
     let offered = fs::read_to_string(root.join("cgroup.controllers")).unwrap_or_default();
     let mut enabled = Vec::new();
     for controller in offered.split_ascii_whitespace() {
-        // One at a time: a list is refused whole for a single member of it.
+        // One at a time, because a single failure rejects a whole list.
         match fs::write(root.join("cgroup.subtree_control"), format!("+{controller}")) {
             Ok(()) => enabled.push(controller),
             Err(error) => {

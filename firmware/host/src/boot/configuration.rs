@@ -1,4 +1,4 @@
-//! The card's first partition, and the owner's configuration on it.
+//! Reads the configuration from the settings partition.
 
 use std::{
     fs::File,
@@ -10,7 +10,7 @@ use nix::mount::{MsFlags, mount};
 
 use crate::{Places, disk::Disk, findings::Findings};
 
-/// The owner's file.
+/// The configuration file.
 const FILE: &str = "bramble.toml";
 /// The size limit. UTF-16 with CRLF quadruples the line endings that pad the file on a new card.
 const BYTES_MAX: u64 = 256 * 1024;
@@ -23,7 +23,7 @@ pub(super) fn read(
 ) -> Option<Vec<u8>> {
     let partition = disk?.partition(1);
     let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    // The mount says it if the folder cannot be made.
+    // If this fails, the mount reports the error.
     let _ = std::fs::create_dir_all(&places.card);
     if let Err(error) = mount(Some(&partition), &places.card, Some("vfat"), flags, None::<&str>) {
         findings.problem(format!(
@@ -42,7 +42,7 @@ pub(super) fn read(
     }
 }
 
-/// What Raspberry Pi Imager has left on the card, if anything.
+/// Raspberry Pi Imager's first-run script; empty if there is none.
 pub fn imagers_script(places: &Places) -> String {
     let script = read_file(&places.card.join("firstrun.sh")).unwrap_or_default();
     String::from_utf8_lossy(&script).into_owned()

@@ -1,4 +1,4 @@
-//! Standard input and output of process 1, and how much the kernel says there.
+//! The standard streams of PID 1, and the kernel's console log level.
 
 use std::{
     fs::{self, OpenOptions},
@@ -14,7 +14,7 @@ const CONSOLE_LEVEL: &str = "4";
 
 /// Makes the console the standard input and output.
 pub(super) fn take(places: &Places, findings: &mut Findings) {
-    // Fails when process 1 leads its session already, which is as good.
+    // This fails only if PID 1 is already a session leader.
     let _ = setsid();
     let path = places.dev.join("console");
     let console = OpenOptions::new().read(true).write(true).open(&path);

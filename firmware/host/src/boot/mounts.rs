@@ -1,4 +1,4 @@
-//! The file systems that exist before any disk is looked at.
+//! Mounts the virtual file systems, before any disk is accessed.
 
 use std::{fs, path::Path};
 
@@ -14,17 +14,17 @@ use nix::{
 
 use crate::findings::Findings;
 
-/// A file system of the kernel's: type, folder, flags, options.
+/// Type, mount point, flags and options.
 type Mount = (&'static str, &'static str, MsFlags, &'static str);
 
 const QUIET: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV).union(MsFlags::MS_NOEXEC);
 const PLAIN: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV);
 
-/// In order: what later ones are mounted in comes first.
+/// Parents come before the mounts below them.
 const MOUNTS: &[Mount] = &[
     ("proc", "/proc", QUIET, ""),
     ("sysfs", "/sys", QUIET, ""),
-    // Not by the kernel's own doing: Debian's is built without DEVTMPFS_MOUNT.
+    // Debian's kernel is built without DEVTMPFS_MOUNT.
     ("devtmpfs", "/dev", MsFlags::MS_NOSUID, "mode=0755"),
     ("devpts", "/dev/pts", MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC), "mode=0620,ptmxmode=0666"),
     ("tmpfs", "/dev/shm", PLAIN, "mode=1777"),
@@ -33,10 +33,10 @@ const MOUNTS: &[Mount] = &[
     ("cgroup2", "/sys/fs/cgroup", QUIET, "nsdelegate"),
 ];
 
-/// Where the root is mounted a second time, for a moment.
+/// The temporary mount point for the bind mount of the root.
 const OTHER_ROOT: &str = "/mnt";
 
-/// Mounts what the kernel offers; what is there already stays.
+/// Mounts the virtual file systems, keeping existing mounts.
 pub(super) fn mount_all(findings: &mut Findings) {
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
     if let Err(error) = leave_the_first_root() {
@@ -52,15 +52,14 @@ pub(super) fn mount_all(findings: &mut Findings) {
     }
 }
 
-/// Mounts one file system of the kernel's on a folder that is made if need be. It being there
-/// already is no error.
+/// Mounts a virtual file system, creating the mount point. An existing mount is not an error.
 pub(crate) fn mount_one(
     kind: &str,
     folder: &Path,
     flags: MsFlags,
     options: &str,
 ) -> Result<(), Errno> {
-    // A folder that cannot be made makes the mount fail, which says more.
+    // If this fails, the mount reports a more useful error.
     let _ = fs::create_dir_all(folder);
     match mount(Some(kind), folder, Some(kind), flags, Some(options)) {
         Ok(()) | Err(Errno::EBUSY) => Ok(()),
@@ -68,13 +67,12 @@ pub(crate) fn mount_one(
     }
 }
 
-/// Puts a second mount of the initramfs over the first.
+/// Bind-mounts the initramfs over itself, without copying.
 ///
-/// The first root has no parent, and the kernel refuses `pivot_root` from such a mount, with which
-/// every container begins. A bind of it has one. Nothing is copied.
+/// Containers need `pivot_root`, which fails on the initial rootfs because it has no parent mount.
 fn leave_the_first_root() -> Result<(), Errno> {
     let kind = statfs("/")?.filesystem_type();
-    // Some other root: whoever mounted it did so over the first.
+    // Any other file system is already mounted over the initial rootfs.
     if kind != statfs::TMPFS_MAGIC && kind != RAMFS_MAGIC {
         return Ok(());
     }
@@ -94,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_others_are_mounted_in_comes_first() {
+    fn parent_mounts_come_first() {
         for (index, (_, folder, _, _)) in MOUNTS.iter().enumerate() {
             let inside = MOUNTS[..index].iter().any(|(_, earlier, _, _)| {
                 Path::new(earlier).starts_with(folder) && earlier != folder

@@ -1,4 +1,4 @@
-//! What became of a boot: its phases, their times, and what was wrong.
+//! The boot report: phases, timings and health warnings.
 
 use std::{
     fs::{self, File},
@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::slot::Slot;
 
-/// The report's file in Bramble's run folder.
+/// The report's file in the run directory.
 const NAME: &str = "boot.json";
-/// A report is some kilobytes; a file that is bigger is not one.
+/// The size limit. A real report has a few kilobytes.
 const BYTES_MAX: u64 = 1 << 20;
 
 /// One named part of booting.
@@ -21,22 +21,22 @@ const BYTES_MAX: u64 = 1 << 20;
 pub struct Phase {
     /// Its name, as on the console.
     pub name: String,
-    /// When it began, counted from the start of process 1.
+    /// The start time, relative to the start of PID 1.
     pub started_ms: u64,
     /// How long it took.
     pub took_ms: u64,
-    /// What it did, if that is worth saying.
+    /// An optional summary of its work.
     pub note: Option<String>,
 }
 
-/// What process 1 did and found until the daemon could start.
+/// PID 1's record of the boot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// The phases in the order they ran in.
     pub phases: Vec<Phase>,
-    /// What the kernel took before process 1 started.
+    /// The kernel's boot time before PID 1 started.
     pub kernel_ms: u64,
-    /// Sentences for the owner.
+    /// Health warnings for the administrator.
     pub problems: Vec<String>,
     /// The slot that this system was started from, where one is known.
     pub slot: Option<Slot>,
@@ -44,10 +44,10 @@ pub struct Report {
     pub disk: Option<PathBuf>,
     /// The name of the board's profile.
     pub board: Option<String>,
-    /// Whether this system is on trial: a slot other than the one that boots by default.
+    /// Whether this is a trial boot: the running slot is not the default.
     #[serde(default)]
     pub is_trial: bool,
-    /// Whether `/data` is memory: what is written there is gone with the power.
+    /// Whether `/data` is a tmpfs, whose content is lost at power-off.
     pub data_is_temporary: bool,
 }
 
@@ -57,28 +57,28 @@ pub enum ReportError {
     /// The file could not be used.
     #[error("cannot use the boot report {}", path.display())]
     File {
-        /// Which.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
     /// The file is not a boot report.
     #[error("{} is not a boot report", path.display())]
     Content {
-        /// Which.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: serde_json::Error,
     },
 }
 
 impl Report {
-    /// Writes the report into Bramble's run folder, whole or not at all.
+    /// Writes the report to the run directory atomically.
     ///
     /// # Errors
-    /// Those of the folder.
+    /// If the file cannot be written.
     pub fn save(&self, run_dir: &Path) -> Result<(), ReportError> {
         let path = run_dir.join(NAME);
         let file = |source| ReportError::File { path: path.clone(), source };
@@ -88,11 +88,10 @@ impl Report {
         bramble_durable::write_unsynced(&path, &text).map_err(file)
     }
 
-    /// The report in Bramble's run folder; `None` where there is none, because Bramble is not
-    /// process 1.
+    /// Reads the report from the run directory; `None` if Bramble is not PID 1.
     ///
     /// # Errors
-    /// If it cannot be read, or is no report.
+    /// If the file is unreadable or invalid.
     pub fn load(run_dir: &Path) -> Result<Option<Self>, ReportError> {
         let path = run_dir.join(NAME);
         let file = |source| ReportError::File { path: path.clone(), source };
@@ -137,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_report_is_an_error_and_no_report() {
+    fn an_invalid_report_is_an_error() {
         let folder = tempfile::tempdir().unwrap();
         let load = |content: &[u8]| {
             fs::write(folder.path().join(NAME), content).unwrap();

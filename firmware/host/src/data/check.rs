@@ -1,4 +1,4 @@
-//! Repair of the data file system, by the one program that can.
+//! Repairs the data file system with e2fsck.
 
 use std::{
     fs::File,
@@ -14,19 +14,19 @@ use rustix::fs::{MemfdFlags, memfd_create};
 /// How to run e2fsck.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Repair {
-    /// Only what is safe.
+    /// Safe repairs only.
     Preen,
-    /// Whatever it takes.
+    /// All repairs.
     Whole,
-    /// Whatever it takes, from the copy of the superblock in the second group of blocks.
+    /// All repairs, using the backup superblock in the second block group.
     FromCopy,
 }
 
-/// A repair of the biggest card ends long before.
+/// Far longer than a repair of the largest card.
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
-/// The pause between two looks.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Exit codes from here on mean that something is left wrong, or that nothing was done (e2fsck(8)).
+/// This and higher exit codes mean uncorrected errors or a failure to run (e2fsck(8)).
 const LEFT_WRONG: i32 = 4;
 /// `EIO` in glibc and musl. The exit code does not distinguish it from corruption.
 const IO_ERRORS: [&str; 2] = ["Input/output error", "I/O error"];
@@ -41,13 +41,13 @@ pub(super) enum CheckError {
         #[source]
         source: io::Error,
     },
-    /// It could not repair it.
+    /// Errors remain.
     #[error("e2fsck failed ({0})")]
     LeftWrong(ExitStatus),
     /// The fault is in the disk or its connection.
     #[error("the disk reports I/O errors")]
     Disk,
-    /// It did not end.
+    /// The repair timed out.
     #[error("the repair took longer than {} minutes", TIMEOUT.as_secs() / 60)]
     TooLong,
 }
@@ -55,7 +55,7 @@ pub(super) enum CheckError {
 impl Repair {
     fn arguments(self) -> &'static [&'static str] {
         match self {
-            // Forced: the journal alone would satisfy it, and that did not satisfy us.
+            // Force a full check, because replaying the journal was not enough.
             Self::Preen => &["-f", "-p"],
             Self::Whole => &["-f", "-y"],
             Self::FromCopy => &["-f", "-y", "-b", "32768", "-B", "4096"],
@@ -138,19 +138,19 @@ mod tests {
 
     #[test]
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-    fn what_is_left_wrong_is_an_error() {
+    fn only_a_failed_repair_is_an_error() {
         let run = |program: &str| {
             repair(Path::new(program), Path::new("/proc/self/missing"), true, &mut || {})
         };
         assert!(run("/bin/true").is_ok());
-        // Exit code 1: something was wrong and is right now.
+        // Exit code 1 means that errors were corrected.
         assert!(run("/bin/false").is_ok());
         assert!(matches!(run("/proc/self/missing/e2fsck"), Err(CheckError::Run { .. })));
     }
 
     #[test]
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-    fn a_hung_check_is_ended() {
+    fn a_hung_check_is_killed() {
         let script = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&script, "exec sleep 600").unwrap();
         // Bash accepts the options `-f -p`, and runs the "partition".

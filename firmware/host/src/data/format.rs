@@ -9,11 +9,11 @@ use std::{
 
 use flate2::read::GzDecoder;
 
-/// What is written at once.
+/// The size of one write.
 const CHUNK: usize = 1 << 20;
 /// The block with the superblock.
 const FIRST_BLOCK: u64 = 4096;
-/// The empty file system is of 64 MiB; what goes on beyond is not it.
+/// The size of the template file system. Further bytes are ignored.
 const BYTES_MAX: u64 = 64 << 20;
 
 /// The data partition could not be formatted.
@@ -22,28 +22,27 @@ pub enum FormatError {
     /// The image's empty file system cannot be read.
     #[error("cannot read the file system template {}", path.display())]
     Template {
-        /// Which file.
+        /// The template's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
     /// The partition cannot be written.
     #[error("cannot write {}", path.display())]
     Write {
-        /// Which partition.
+        /// The partition's device.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
 }
 
-/// Writes an empty file system onto a partition, and calls `pulse` now and then.
+/// Writes an empty file system to a partition, calling `pulse` periodically.
 ///
-/// Its beginning, without which it is none, is written last: a power cut on the way leaves a
-/// partition that is formatted again, not one that looks whole. What is there already is not
-/// written again, which spares a new card.
+/// The superblock is written last, so that a partition looks unformatted after a power cut.
+/// Unchanged chunks are skipped to reduce wear.
 pub fn format(
     template: &Path,
     partition: &Path,
@@ -85,7 +84,7 @@ pub(super) fn chunk(content: &mut impl Read) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Writes what differs.
+/// Writes `bytes` unless the disk already has them.
 fn put(disk: &File, at: usize, bytes: &[u8]) -> io::Result<()> {
     let at = u64::try_from(at).unwrap_or(u64::MAX);
     let mut there = vec![0; bytes.len()];
@@ -102,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_partition_is_the_template_whatever_was_there() {
+    fn formatting_overwrites_any_previous_content() {
         let folder = tempfile::tempdir().unwrap();
         let (template, partition) = (folder.path().join("t.gz"), folder.path().join("p"));
         let mut content = vec![0; 3 * CHUNK + 17];
@@ -122,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_that_breaks_off_leaves_no_beginning() {
+    fn a_truncated_template_leaves_no_superblock() {
         let folder = tempfile::tempdir().unwrap();
         let (template, partition) = (folder.path().join("t.gz"), folder.path().join("p"));
         let noise: Vec<u8> =

@@ -9,13 +9,13 @@ const ENTRIES: usize = 446;
 const ENTRY_BYTES: usize = 16;
 /// The entry of the data partition, counted from zero.
 const DATA: usize = 3;
-/// The kind of partition that Linux keeps files on.
+/// The Linux partition type.
 pub(super) const LINUX: u8 = 0x83;
-/// Cylinder, head and sector of what lies beyond those; nobody has read them for decades.
+/// The CHS placeholder for addresses that only LBA can express.
 const BEYOND: [u8; 3] = [0xfe, 0xff, 0xff];
 /// Partitions begin and end at whole mebibytes.
 const ALIGNMENT: u64 = 2048;
-/// What the empty file system needs.
+/// The size of the template file system.
 pub(super) const SECTORS_MIN: u64 = 64 * 2048;
 /// The table has 32 bits for a number of sectors.
 const SECTORS_MAX: u64 = u32::MAX as u64;
@@ -26,12 +26,12 @@ pub(super) struct Table {
     sector: [u8; BYTES],
 }
 
-/// What is to become of the data partition's entry.
+/// The planned change to the data partition's entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Placement {
-    /// It is right.
+    /// It needs no change.
     Keep(Extent),
-    /// It is to reach further; what is in it stays.
+    /// It is extended, keeping its content.
     Grow(Extent),
     /// It is missing, and belongs here.
     Create(Extent),
@@ -42,11 +42,11 @@ pub(super) enum Placement {
 }
 
 impl Table {
-    /// A table, if the sector has one of a card: four entries, the first of them a FAT.
+    /// Parses an MBR whose first partition is FAT.
     pub(super) fn parse(sector: [u8; BYTES]) -> Option<Self> {
         let table = Self { sector };
         let is_signed = table.sector[510..] == [0x55, 0xaa];
-        // Inactive or active; anything else is not a table but a boot sector's code.
+        // Any status other than active or inactive means that this is boot code.
         let is_table = (0..4).all(|entry| table.sector[ENTRIES + entry * ENTRY_BYTES] & 0x7f == 0);
         let has_card = matches!(table.kind(0), 0x01 | 0x04 | 0x06 | 0x0b | 0x0c | 0x0e);
         (is_signed && is_table && has_card).then_some(table)
@@ -57,8 +57,8 @@ impl Table {
         &self.sector
     }
 
-    /// Where the data partition is to be on a disk of so many sectors: from where it begins, or
-    /// from the end of the third, to the end of the disk.
+    /// Plans the data partition: from its current start, or the end of the third partition, to the
+    /// end of the disk.
     pub(super) fn place_data(&self, disk_sectors: u64) -> Placement {
         let limit = disk_sectors.min(SECTORS_MAX);
         let end = limit - limit % ALIGNMENT;
@@ -70,7 +70,7 @@ impl Table {
             && data.length >= SECTORS_MIN
             && data.end() <= disk_sectors;
         if is_sound {
-            // A last mebibyte that is not whole is not worth a change.
+            // A partial last mebibyte is not worth a change.
             return if end > data.end() {
                 Placement::Grow(Extent { start: data.start, length: end - data.start })
             } else {
@@ -115,7 +115,7 @@ impl Table {
         self.extent(DATA)
     }
 
-    /// The table with the data partition somewhere. All else stays as it was.
+    /// A copy of the table with only the data partition's entry changed.
     pub(super) fn with_data(&self, extent: Extent) -> Option<Self> {
         let mut table = self.clone();
         let (start, length) =
@@ -204,7 +204,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_is_not_ours_is_left_alone() {
+    fn a_foreign_partition_is_left_alone() {
         let foreign = place(card(0x07, P3_END, SECTORS_MIN), 4 << 20);
         assert!(
             matches!(foreign, Placement::Invalid { reason, .. } if reason.contains("type 0x07"))
@@ -214,7 +214,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_a_cards_table_is_a_table() {
+    fn empty_and_gpt_tables_are_rejected() {
         assert!(Table::parse([0; BYTES]).is_none());
         let mut protective = card(0, 0, 0);
         protective[ENTRIES + 4] = 0xee;
@@ -222,7 +222,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_disk_beyond_the_table_is_used_as_far_as_it_goes() {
+    fn a_huge_disk_is_used_up_to_the_mbr_limit() {
         let Placement::Grow(extent) = place(card(LINUX, P3_END, SECTORS_MIN), 1 << 40) else {
             panic!("it grows");
         };
@@ -231,7 +231,7 @@ pub(super) mod tests {
 
     proptest! {
         #[test]
-        fn whatever_the_table_says_data_lies_on_the_disk_and_off_the_slots(
+        fn the_data_partition_stays_on_the_disk_and_clear_of_the_slots(
             kind in prop_oneof![Just(0), Just(LINUX), any::<u8>()],
             start: u32, length: u32, disk: u64,
         ) {

@@ -1,8 +1,8 @@
-//! Room that is kept for the day when the data partition is full.
+//! Reserved space for a full data partition.
 //!
-//! Containers can fill it to the last block. A board that has no room at all could not even start,
-//! to let anybody remove something. So a file takes some room while there is plenty, and gives it
-//! back to the daemon when there is none.
+//! Containers can fill the partition, and a node without free space could not even start to allow a
+//! cleanup. A placeholder file is therefore allocated while space is plentiful, and deleted when it
+//! runs out.
 
 use std::{
     fs::{self, File},
@@ -11,16 +11,16 @@ use std::{
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
-/// The file, in Bramble's folder.
+/// The placeholder file in the data directory.
 const FILE: &str = "reserve";
-/// Enough for the consensus log to go on for weeks, and for what a start writes.
+/// Enough for startup and for weeks of Raft log entries.
 const BYTES: u64 = 32 << 20;
-/// With less than this free the reserve is given back.
+/// The reserve is released below this much free space.
 const FREE_LEAST: u64 = 8 << 20;
-/// With more than this free it is kept, if it is not yet.
+/// The reserve is created above this much free space.
 const FREE_PLENTY: u64 = 256 << 20;
 
-/// What is to become of the reserve.
+/// The next action on the reserve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
     Nothing,
@@ -28,8 +28,7 @@ enum Step {
     GiveBack,
 }
 
-/// Makes the reserve, or gives it back, as the room that is left demands. Failing at it is no harm
-/// today.
+/// Creates or releases the reserve according to the free space. Failures are not fatal.
 pub(super) fn keep(folder: &Path) {
     let path = folder.join(FILE);
     let Ok(space) = statvfs(folder) else { return };
@@ -62,12 +61,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_is_set_aside_while_there_is_plenty_and_given_back_when_there_is_none() {
+    fn the_reserve_follows_the_free_space() {
         assert_eq!(next_step(1 << 30, false), Step::Make);
         assert_eq!(next_step(1 << 30, true), Step::Nothing);
         assert_eq!(next_step(0, true), Step::GiveBack);
         assert_eq!(next_step(0, false), Step::Nothing);
-        // What was given back is not taken again at once: there must be plenty.
+        // Hysteresis: released space is not immediately reserved again.
         assert_eq!(next_step(BYTES, false), Step::Nothing);
     }
 

@@ -1,4 +1,4 @@
-//! What an ext4 says of itself in its second kibibyte.
+//! Parses the ext4 superblock.
 
 /// Where it is on the partition.
 pub(super) const OFFSET: u64 = 1024;
@@ -7,12 +7,12 @@ const MAGIC: u16 = 0xef53;
 /// Block sizes from 1 to 64 KiB.
 const BLOCK_SHIFT_MAX: u32 = 6;
 const STATE_ERRORS: u16 = 2;
-/// Numbers of blocks have 64 bits.
+/// The feature `64bit`.
 const INCOMPATIBLE_64_BITS: u32 = 0x80;
 /// The features `quota` and `project`.
 const PROJECT_QUOTAS: u32 = 0x2100;
 
-/// The part of a superblock that Bramble decides by.
+/// The superblock fields that Bramble uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Superblock {
     pub(super) block_bytes: u64,
@@ -23,7 +23,7 @@ pub(super) struct Superblock {
 }
 
 impl Superblock {
-    /// A superblock, if these bytes are one with numbers that can be.
+    /// Parses a superblock; `None` if its magic or sizes are invalid.
     pub(super) fn parse(bytes: &[u8; BYTES]) -> Option<Self> {
         let half = |at: usize| u16::from_le_bytes([bytes[at], bytes[at + 1]]);
         let word = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| bytes[at + byte]));
@@ -34,7 +34,7 @@ impl Superblock {
         let high = if word(96) & INCOMPATIBLE_64_BITS == 0 { 0 } else { u64::from(word(0x150)) };
         let blocks = high << 32 | u64::from(word(4));
         let block_bytes = 1024_u64 << shift;
-        // Zero blocks, or more bytes than there are numbers for.
+        // Reject an empty file system, and a size that overflows.
         if blocks == 0 || blocks.checked_mul(block_bytes).is_none() {
             return None;
         }
@@ -46,7 +46,7 @@ impl Superblock {
         })
     }
 
-    /// How many blocks to grow to on a partition of so many bytes, if that is more by a mebibyte.
+    /// The block count that fills the partition, if that gains at least a mebibyte.
     pub(super) fn growth(&self, partition_bytes: u64) -> Option<u64> {
         let blocks = partition_bytes / self.block_bytes;
         let gained = blocks.saturating_sub(self.blocks).saturating_mul(self.block_bytes);
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clean_one_and_one_with_errors() {
+    fn the_error_flag_is_parsed() {
         let clean = Superblock::parse(&ext4(16_384, 1)).unwrap();
         assert_eq!(
             clean,
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_cannot_be_are_no_superblock() {
+    fn invalid_sizes_are_rejected() {
         assert_eq!(Superblock::parse(&[0; BYTES]), None);
         assert_eq!(Superblock::parse(&ext4(0, 1)), None);
         let mut huge = ext4(1, 1);
@@ -104,7 +104,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_break_it(bytes in proptest::collection::vec(any::<u8>(), BYTES), size: u64) {
+        fn arbitrary_bytes_parse_without_panic(
+            bytes in proptest::collection::vec(any::<u8>(), BYTES), size: u64
+        ) {
             let mut bytes: [u8; BYTES] = bytes.try_into().unwrap();
             bytes[56..58].copy_from_slice(&MAGIC.to_le_bytes());
             let superblock = Superblock::parse(&bytes);

@@ -11,7 +11,7 @@ use crate::update::Disk;
 
 const VOLUME: u64 = 34 << 20;
 
-/// A volume made by the tools that everybody uses, with these files.
+/// Creates a volume with these files, using dosfstools and mtools.
 fn volume(files: &[(&str, &[u8])]) -> tempfile::NamedTempFile {
     let image = tempfile::NamedTempFile::new().expect("a file");
     image.as_file().set_len(VOLUME).expect("it has room");
@@ -37,7 +37,7 @@ fn open(image: &tempfile::NamedTempFile) -> Disk {
     Disk::open(image.path()).expect("it opens")
 }
 
-/// What the tools that everybody uses read.
+/// Reads a file with mtools.
 fn read_by_mtools(image: &tempfile::NamedTempFile, name: &str) -> Vec<u8> {
     let output = Command::new("mtype")
         .arg("-i")
@@ -61,7 +61,7 @@ fn padded(text: &str, length: usize) -> Vec<u8> {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-fn a_padded_file_is_overwritten_where_it_is() {
+fn a_padded_file_is_overwritten_in_place() {
     let before = padded("[board]\n", 16 << 10);
     let image = volume(&[("README.txt", b"read me"), ("bramble.toml", &before), ("z", b"z")]);
     let whole_before = std::fs::read(image.path()).expect("it is read");
@@ -121,11 +121,11 @@ fn an_empty_file_gets_its_first_cluster() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-fn a_full_volume_refuses_and_keeps_what_it_had() {
+fn a_write_to_a_full_volume_fails_and_changes_nothing() {
     let image = volume(&[("bramble.toml", b"[board]\n")]);
     let mut disk = open(&image);
     let mut volume = Volume::open(&mut disk, 0, VOLUME).expect("a volume");
-    // Behind the first two entries, which are no clusters, every one ends a chain.
+    // Mark every cluster as used. The first two entries are reserved.
     let length = usize::try_from(volume.table_bytes).expect("a length");
     let ends = vec![0xff; length - 8];
     for table in 0..volume.tables {
@@ -140,7 +140,7 @@ fn a_full_volume_refuses_and_keeps_what_it_had() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-fn what_is_no_card_is_refused_in_words() {
+fn a_foreign_volume_is_rejected_with_an_explanation() {
     let image = volume(&[("bramble.txt", b"")]);
     let mut disk = open(&image);
     let error = Volume::open(&mut disk, 0, VOLUME).expect("a volume").find("bramble.toml");
@@ -157,7 +157,7 @@ fn what_is_no_card_is_refused_in_words() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-fn a_file_of_one_sector_is_found_where_it_is() {
+fn a_single_sector_file_is_located() {
     let content = padded("[all]\nboot_partition=2\n", 512);
     let image = volume(&[("autoboot.txt", &content), ("longer", &[7; 513]), ("empty", b"")]);
     let mut disk = open(&image);
@@ -178,7 +178,7 @@ fn a_file_of_one_sector_is_found_where_it_is() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-fn a_chain_that_loops_has_an_end() {
+fn a_cyclic_chain_is_detected() {
     let image = volume(&[("bramble.toml", &[b'#'; 5_000])]);
     let mut disk = open(&image);
     let mut volume = Volume::open(&mut disk, 0, VOLUME).expect("a volume");
@@ -189,7 +189,7 @@ fn a_chain_that_loops_has_an_end() {
     assert!(volume.find("not there").is_err());
 }
 
-/// The first sectors of a sound volume, for damage.
+/// The first sectors of a valid volume, for the tests to corrupt.
 fn head(image: &tempfile::NamedTempFile) -> Vec<u8> {
     let mut bytes = std::fs::read(image.path()).expect("it is read");
     bytes.truncate(1 << 20);

@@ -1,4 +1,4 @@
-//! Disks: what is read and written, and how full their file systems are.
+//! Disk I/O and file system usage metrics.
 
 use std::{
     collections::BTreeSet,
@@ -8,11 +8,11 @@ use std::{
 use bramble_cluster::{Metric, whole};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
-/// Disks, and file systems, that are told of.
+/// The maximum number of reported disks and file systems.
 const DISKS: usize = 64;
-/// What the kernel calls a sector here, whatever the disk's own is.
+/// The sector size in `/proc/diskstats`, regardless of the physical one.
 const SECTOR: f64 = 512.0;
-/// What is counted of a disk, in which column, and by how much to multiply it.
+/// Each counter's name, help text, column and scale factor.
 const COLUMNS: [(&str, &str, usize, f64); 7] = [
     ("reads_completed", "Reads completed.", 3, 1.0),
     ("read_bytes", "Bytes read.", 5, SECTOR),
@@ -23,7 +23,7 @@ const COLUMNS: [(&str, &str, usize, f64); 7] = [
     ("io_time_seconds", "Seconds spent doing I/O.", 12, 1e-3),
 ];
 
-/// `/proc/diskstats`, without partitions and what lies in memory or on other disks.
+/// Parses `/proc/diskstats`, omitting partitions and virtual devices.
 pub(super) fn traffic(diskstats: &str) -> Vec<Metric> {
     let lines = diskstats.lines().map(|line| line.split_ascii_whitespace().collect::<Vec<_>>());
     let disks: Vec<Vec<&str>> =
@@ -40,7 +40,7 @@ pub(super) fn traffic(diskstats: &str) -> Vec<Metric> {
     metrics.collect()
 }
 
-/// `mmcblk0` and `sda` are disks; `mmcblk0p4`, `sda1` and `loop0` are none.
+/// `mmcblk0` and `sda` are disks; `mmcblk0p4`, `sda1` and `loop0` are not.
 fn is_disk(name: &str) -> bool {
     let kind = name.trim_end_matches(|letter: char| letter.is_ascii_digit());
     let has_number = kind.len() < name.len();
@@ -52,18 +52,17 @@ fn is_disk(name: &str) -> bool {
     !is_partition && !["loop", "ram", "zram", "fd", "sr"].contains(&kind)
 }
 
-/// A file system, and where it is.
+/// A mounted file system.
 struct FileSystem<'a> {
     device: &'a str,
     kind: &'a str,
     place: PathBuf,
 }
 
-/// The file systems on disks. Those of other machines are left out: one that does not answer would never let
-/// go of who asks.
+/// Metrics of local file systems. Network mounts are omitted, because a dead server would block.
 ///
-/// Dashboards look for the board's disk at `/`, or at `/rootfs`, where node_exporter has it in a container. So the
-/// file system that holds the board's data is told of there as well, if nothing else is.
+/// Dashboards expect the main disk at `/`, or at `/rootfs` for a containerized node_exporter. The
+/// data file system is therefore also reported there, unless another one is.
 pub(super) fn file_systems(mounts: &str, data: &Path) -> Vec<Metric> {
     let mut found: Vec<FileSystem<'_>> = Vec::new();
     let mut devices = BTreeSet::new();
@@ -112,7 +111,7 @@ pub(super) fn file_systems(mounts: &str, data: &Path) -> Vec<Metric> {
 fn mounted(line: &str) -> Option<FileSystem<'_>> {
     let mut words = line.split(' ');
     let (device, place, kind) = (words.next()?, words.next()?, words.next()?);
-    // The kernel writes blanks so.
+    // The kernel escapes spaces in octal.
     let place = place.replace("\\040", " ").into();
     Some(FileSystem { device, kind, place })
 }

@@ -1,10 +1,10 @@
-//! What passes by the board's network interfaces.
+//! Network interface metrics.
 
 use bramble_cluster::{Metric, whole};
 
-/// Interfaces that are told of.
+/// The maximum number of reported interfaces.
 const INTERFACES: usize = 256;
-/// The columns of `/proc/net/dev`, and where they stand for what was received; eight further for what was sent.
+/// The receive columns of `/proc/net/dev`. The transmit columns are eight further on.
 const COLUMNS: [(&str, &str, usize); 4] = [
     ("bytes", "Bytes", 0),
     ("packets", "Packets", 1),
@@ -12,7 +12,7 @@ const COLUMNS: [(&str, &str, usize); 4] = [
     ("drop", "Dropped packets", 3),
 ];
 
-/// `/proc/net/dev`, without what begins with `links`.
+/// Parses `/proc/net/dev`, omitting interfaces whose names start with `links`.
 pub(super) fn traffic(text: &str, links: &str) -> Vec<Metric> {
     let interfaces: Vec<(&str, Vec<u64>)> = text
         .lines()

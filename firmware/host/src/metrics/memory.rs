@@ -1,8 +1,8 @@
-//! Memory, as `/proc/meminfo` has it.
+//! Memory metrics from `/proc/meminfo`.
 
 use bramble_cluster::{Metric, whole};
 
-/// Lines that are read; kernels have some sixty.
+/// The maximum number of lines. Kernels have about sixty.
 const LINES: usize = 128;
 
 pub(super) fn memory(meminfo: &str) -> Vec<Metric> {

@@ -1,10 +1,10 @@
-//! Processors: where their time goes, and who waits for them.
+//! CPU time, load and pressure metrics.
 
 use bramble_cluster::{Metric, whole};
 
-/// Processors that are told of.
+/// The maximum number of reported CPUs.
 const PROCESSORS: usize = 256;
-/// Units in which the kernel counts time, in a second (`USER_HZ`, the same on every architecture of ours).
+/// `USER_HZ`, which is the same on every supported architecture.
 const TICKS: f64 = 100.0;
 /// The columns of `/proc/stat`.
 const MODES: [&str; 8] = ["user", "nice", "system", "idle", "iowait", "irq", "softirq", "steal"];
@@ -48,7 +48,7 @@ pub(super) fn load(loadavg: &str) -> Vec<Metric> {
     metrics.collect()
 }
 
-/// `/proc/pressure/*`: some waited, or all did.
+/// Parses the `some` and `full` lines of `/proc/pressure/*`.
 pub(super) fn pressure(what: &str, text: &str) -> Vec<Metric> {
     let metrics = text.lines().filter_map(|line| {
         let (who, numbers) = line.split_once(' ')?;

@@ -15,7 +15,7 @@ fn value(metrics: &[Metric], name: &str, labels: &[(&str, &str)]) -> Option<f64>
 }
 
 #[test]
-fn this_machine_is_told_of_by_the_name_that_its_cluster_has_for_it() {
+fn metrics_use_the_nodes_name_in_the_cluster() {
     let found = metrics(&Sources::default(), "pi-7", Path::new("/"), "brv-");
     assert_eq!(value(&found, "node_uname_info", &[("nodename", "pi-7")]), Some(1.0));
     for name in ["node_cpu_seconds_total", "node_load1", "node_memory_MemTotal_bytes"] {
@@ -46,7 +46,7 @@ fn the_kernels_units_become_seconds_and_bytes() {
 }
 
 #[test]
-fn disks_are_told_of_and_their_partitions_are_not() {
+fn disks_are_reported_without_their_partitions() {
     let line = |name: &str| format!(" 179 0 {name} 1 0 8 20 3 0 16 40 0 50 60\n");
     let names =
         ["mmcblk0", "mmcblk0p4", "mmcblk0boot0", "sda", "sda1", "loop0", "nvme0n1", "zram0"];
@@ -59,7 +59,7 @@ fn disks_are_told_of_and_their_partitions_are_not() {
 }
 
 #[test]
-fn a_card_whose_root_is_memory_has_its_data_at_the_root() {
+fn an_appliance_reports_its_data_partition_as_the_root() {
     let folder = tempfile::tempdir().expect("a folder");
     let place = folder.path().to_string_lossy().into_owned();
     let mounts = format!(
@@ -74,7 +74,7 @@ fn a_card_whose_root_is_memory_has_its_data_at_the_root() {
 }
 
 #[test]
-fn interfaces_count_both_ways_and_what_makes_no_sense_is_left_out() {
+fn both_directions_are_counted_and_invalid_values_skipped() {
     let text = "Inter-| Receive\n face |bytes\n  eth0: 10 2 3 4 0 0 0 0 50 6 7 8 0 0 0 0\n lo: 1\n brv-1: 1 2\n";
     let found = interfaces::traffic(text, "brv-");
     assert_eq!(found[0].samples.len(), 2, "a container has numbers of its own");

@@ -1,12 +1,11 @@
-//! What modules drive: patterns like `usb:v0424pEC00d*dc*dsc*dp*ic*isc*ip*in*`.
+//! Module aliases: patterns such as `usb:v0424pEC00d*dc*dsc*dp*ic*isc*ip*in*`.
 
 use std::collections::BTreeMap;
 
-/// Steps that a match may take; an honest one takes some hundred.
+/// The step limit of a match. A real pattern takes a few hundred.
 const STEPS_MAX: usize = 100_000;
 
-/// The patterns of all modules, by what stands before their first colon or wildcard: a device on
-/// one bus is not compared with the patterns of another.
+/// All patterns, grouped by bus prefix so that a device is compared only with those of its bus.
 #[derive(Debug, Default)]
 pub(super) struct Aliases {
     by_bus: BTreeMap<String, Vec<(String, String)>>,
@@ -43,12 +42,12 @@ impl Aliases {
     }
 }
 
-/// A module's name as the kernel has it: files and people write `-` where it has `_`.
+/// The kernel's spelling of a module name, with `_` for `-`.
 pub(super) fn canonical(name: &str) -> String {
     name.replace('-', "_")
 }
 
-/// `-` and `_` are the same in names, but for what stands in brackets.
+/// Replaces `-` with `_` outside character classes.
 fn uniform(pattern: &str) -> String {
     let mut is_inside = false;
     let each = pattern.chars().map(|letter| {
@@ -62,15 +61,15 @@ fn uniform(pattern: &str) -> String {
     each.collect()
 }
 
-/// What is before the first colon; names without one are a group of their own.
+/// The prefix before the first colon; empty if there is no colon.
 fn bus(pattern: &str) -> &str {
     pattern.split_once(':').map_or("", |(bus, _)| bus)
 }
 
-/// Whether a text matches a pattern with `*`, `?` and `[a-z]`, as the shell's do.
+/// Matches a shell glob with `*`, `?` and `[a-z]`.
 fn is_match(pattern: &[u8], text: &[u8]) -> bool {
     let (mut at, mut position) = (0, 0);
-    // Where to go on when what follows the last `*` did not match: it swallows one letter more.
+    // The backtracking point: after a mismatch, the last `*` consumes one more character.
     let mut retry: Option<(usize, usize)> = None;
     for _ in 0..STEPS_MAX {
         if pattern.get(at) == Some(&b'*') {
@@ -96,7 +95,7 @@ fn is_match(pattern: &[u8], text: &[u8]) -> bool {
     false
 }
 
-/// How long the head of the pattern is, if it stands for this letter.
+/// The length of the pattern's first element, if that matches `letter`.
 fn one(pattern: &[u8], letter: Option<u8>) -> Option<usize> {
     let letter = letter?;
     match pattern.first()? {
@@ -167,7 +166,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_pattern_makes_a_match_run_on(pattern in "[*?a\\[\\]-]{0,40}", text in "[a-]{0,60}") {
+        fn matching_always_terminates(pattern in "[*?a\\[\\]-]{0,40}", text in "[a-]{0,60}") {
             matches(&pattern, &text);
         }
 

@@ -1,4 +1,4 @@
-//! Drivers for the devices that are there.
+//! Loads drivers for the devices that are already present.
 
 use std::{
     collections::BTreeSet,
@@ -11,11 +11,11 @@ use nix::errno::Errno;
 
 use super::{LoadError, Modules};
 
-/// Rounds of looking: each may load a bus, and the next finds what is on it.
+/// The maximum number of scans. Each may load a bus driver that exposes further devices.
 const ROUNDS_MAX: usize = 8;
-/// Different devices that are remembered, at most.
+/// The maximum number of remembered modaliases.
 const KNOWN_MAX: usize = 4096;
-/// A device's name for itself is a line.
+/// The length limit of a modalias.
 const LINE_MAX: usize = 4096;
 
 /// Finds devices and loads their drivers; each kind of device once.
@@ -26,8 +26,8 @@ pub struct Coldplug {
 }
 
 impl Coldplug {
-    /// Loads the drivers of the devices that are new since the last look. Says how many modules
-    /// that were. A module that does not load costs its device alone.
+    /// Loads drivers for the devices added since the last scan, and returns the number of modules
+    /// loaded. A failure affects only its own device.
     pub fn load_new(&mut self, modules: &Modules) -> usize {
         let mut loaded = 0;
         for _ in 0..ROUNDS_MAX {

@@ -1,7 +1,7 @@
-//! Drivers for the devices that come later.
+//! Loads drivers for hotplugged devices.
 //!
-//! A USB adapter that is plugged in, or an on-board one whose bus is slow, appears when booting is
-//! over. The kernel announces it; nobody else listens.
+//! USB adapters, including on-board ones on a slow bus, can appear after boot. There is no udev to
+//! handle their uevents.
 
 use std::{convert::Infallible, io};
 
@@ -11,7 +11,7 @@ use crate::{
     announcements::{Announcements, Heard},
 };
 
-/// The kernel's announcements cannot be heard.
+/// Hotplug handling failed.
 #[derive(Debug, thiserror::Error)]
 pub enum HotplugError {
     /// There are no modules to load.
@@ -22,18 +22,17 @@ pub enum HotplugError {
     Listen(#[source] io::Error),
 }
 
-/// Loads the drivers of devices that appear, for ever. Blocks: give it a thread of its own, in the
-/// daemon.
+/// Loads drivers as devices appear. Blocks forever, so run it on its own thread in the daemon.
 pub fn watch(places: &Places) -> Result<Infallible, HotplugError> {
     let modules = Modules::of_this_kernel(places).map_err(HotplugError::Modules)?;
     let mut announcements = Announcements::listen().map_err(HotplugError::Listen)?;
-    // What appeared between booting and now was announced to nobody.
+    // Catch up on devices that appeared between boot and the subscription.
     Coldplug::default().load_new(&modules);
     loop {
         match announcements.next().map_err(HotplugError::Listen)? {
             Heard::Device(message) => {
                 if let Some(modalias) = new_device(message) {
-                    // As in coldplug: the device stays without a driver, and nothing else is hurt.
+                    // As in coldplug, a failure affects only this device.
                     let _ = modules.load_for(modalias);
                 }
             }
@@ -43,8 +42,7 @@ pub fn watch(places: &Places) -> Result<Infallible, HotplugError> {
     }
 }
 
-/// What a device that was added calls itself. An announcement is `add@/devices/…`, then
-/// `KEY=value`, each ended by a zero.
+/// The modalias in an `add` uevent: `add@/devices/…`, then NUL-terminated `KEY=value` pairs.
 fn new_device(message: &[u8]) -> Option<&str> {
     let mut words = message.split(|byte| *byte == 0);
     if !words.next()?.starts_with(b"add@") {
@@ -59,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_added_devices_with_a_name_count() {
+    fn only_add_events_with_a_modalias_count() {
         let message = b"add@/devices/usb1\0ACTION=add\0MODALIAS=usb:v0424pEC00\0SEQNUM=7\0";
         assert_eq!(new_device(message), Some("usb:v0424pEC00"));
         assert_eq!(new_device(b"remove@/devices/usb1\0MODALIAS=usb:v0424\0"), None);

@@ -1,10 +1,10 @@
-//! What `depmod` wrote about the modules: which there are, what they need, what they drive.
+//! Parses `depmod`'s index of modules, dependencies and aliases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::alias::{Aliases, canonical};
 
-/// Modules that are loaded for one, at most; a chain of dependencies has some ten.
+/// The maximum number of modules loaded for one request. Real dependency chains have about ten.
 const ORDER_MAX: usize = 256;
 
 /// The index of one kernel release's modules. Names are canonical, see [`canonical`].
@@ -18,7 +18,7 @@ pub(super) struct Index {
 #[derive(Debug, Default)]
 struct Module {
     path: String,
-    /// As in `modules.dep`: what is needed most deeply comes last.
+    /// In the order of `modules.dep`: the deepest dependency comes last.
     needs: Vec<String>,
     before: Vec<String>,
     after: Vec<String>,
@@ -28,9 +28,9 @@ struct Module {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) name: String,
-    /// Its file, in the release's folder.
+    /// Its file, relative to the release's directory.
     pub(super) path: String,
-    /// Whether what comes after it can do without it.
+    /// Whether it is an optional dependency.
     pub(super) is_soft: bool,
 }
 
@@ -51,7 +51,7 @@ impl Index {
         Self { modules, aliases: Aliases::parse(aliases), builtin }
     }
 
-    /// The modules that go by a name: the one that has it, or else those that have it as an alias.
+    /// The module with this name, or else those with a matching alias.
     pub(super) fn named(&self, name: &str) -> Vec<String> {
         let canonical = canonical(name);
         if self.modules.contains_key(&canonical) {
@@ -67,12 +67,12 @@ impl Index {
         names
     }
 
-    /// Whether a name is a module's that is part of the kernel.
+    /// Whether a module is built into the kernel.
     pub(super) fn is_builtin(&self, name: &str) -> bool {
         self.builtin.contains(&canonical(name))
     }
 
-    /// What to load for a module, in order, itself included.
+    /// The load order of a module and its dependencies.
     pub(super) fn order(&self, name: &str) -> Vec<Step> {
         let mut order = Order { index: self, steps: Vec::new(), seen: BTreeSet::new() };
         order.add(name, false);
@@ -88,7 +88,7 @@ struct Order<'a> {
 
 impl Order<'_> {
     fn add(&mut self, name: &str, is_soft: bool) {
-        // What is part of the kernel is not in the index, and need not be loaded.
+        // Built-in modules are not in the index and need no loading.
         let Some(module) = self.index.modules.get(name) else { return };
         if self.seen.len() >= ORDER_MAX || !self.seen.insert(name.to_owned()) {
             return;

@@ -27,7 +27,7 @@ fn names(index: &Index, name: &str) -> Vec<String> {
 }
 
 #[test]
-fn what_is_needed_comes_first_and_once() {
+fn dependencies_are_loaded_first_and_once() {
     let index = Index::parse(DEPENDENCIES, ALIASES, SOFT, "");
     assert_eq!(names(&index, "ext4"), ["crc16", "mbcache", "jbd2", "ext4"]);
     assert_eq!(names(&index, "smsc95xx"), ["phy_smsc", "mii", "usbnet", "smsc95xx"]);
@@ -35,14 +35,14 @@ fn what_is_needed_comes_first_and_once() {
 }
 
 #[test]
-fn a_wish_is_told_from_a_need() {
+fn soft_dependencies_are_marked() {
     let index = Index::parse(DEPENDENCIES, ALIASES, SOFT, "");
     let soft: Vec<bool> = index.order("smsc95xx").into_iter().map(|step| step.is_soft).collect();
     assert_eq!(soft, [true, false, false, false]);
 }
 
 #[test]
-fn modules_that_need_each_other_end() {
+fn a_dependency_cycle_terminates() {
     let index = Index::parse(DEPENDENCIES, ALIASES, SOFT, "");
     assert_eq!(names(&index, "a"), ["b", "a"]);
 }
@@ -68,7 +68,7 @@ fn a_module_gets_its_parameters_from_the_command_line() {
 }
 
 #[test]
-fn what_is_loaded_is_not_loaded_again() {
+fn a_loaded_module_is_not_loaded_again() {
     let root = tempfile::tempdir().unwrap();
     let places = Places {
         sources: Sources { sys: root.path().join("sys"), proc: root.path().join("proc") },

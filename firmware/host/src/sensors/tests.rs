@@ -1,10 +1,10 @@
-//! Sensors of made-up machines, and of this one.
+//! Tests against fixture trees and the real host.
 
 use super::*;
 use crate::board::tests::machine;
 
 #[test]
-fn processor_load_is_what_happened_between_two_readings() {
+fn cpu_load_is_the_difference_between_two_readings() {
     let before = parse_processor("cpu  100 0 100 700 100 0 0 0 0 0\ncpu0 ...").expect("times");
     let now = parse_processor("cpu  150 0 150 750 150 0 0 0 9 9\ncpu0 ...").expect("times");
     assert_eq!(load_permille(before, now), 500);
@@ -13,14 +13,14 @@ fn processor_load_is_what_happened_between_two_readings() {
 }
 
 #[test]
-fn a_short_or_strange_line_is_no_reading() {
+fn an_invalid_stat_line_is_rejected() {
     assert_eq!(parse_processor(""), None);
     assert_eq!(parse_processor("cpu  1 2 3"), None);
     assert_eq!(parse_processor("intr 1 2 3 4 5"), None);
 }
 
 #[test]
-fn the_processors_thermal_zone_is_preferred() {
+fn the_cpu_thermal_zone_is_preferred() {
     let (root, sources) = machine(&[
         ("sys/class/thermal/thermal_zone0/type", "acpitz\n"),
         ("sys/class/thermal/thermal_zone0/temp", "27800\n"),
@@ -33,7 +33,7 @@ fn the_processors_thermal_zone_is_preferred() {
 }
 
 #[test]
-fn a_machine_without_sensors_has_vitals_all_the_same() {
+fn missing_sensors_do_not_prevent_a_reading() {
     let (root, sources) = machine(&[("proc/meminfo", "MemTotal: 100 kB\nMemAvailable: 40 kB\n")]);
     let mut sensors = Sensors::new(sources, root.path().to_owned());
     let vitals = sensors.read();
@@ -52,7 +52,7 @@ fn this_machine_has_memory_a_disk_and_an_uptime() {
 }
 
 #[test]
-fn a_card_is_as_worn_as_its_worst_cells_if_it_tells() {
+fn wear_is_that_of_the_worst_cell_type() {
     let sys = tempfile::tempdir().unwrap();
     let sources = Sources { sys: sys.path().to_owned(), ..Sources::default() };
     let card = sys.path().join("block/mmcblk0/device");

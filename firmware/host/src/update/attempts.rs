@@ -1,23 +1,23 @@
-//! The record of a counted trial, in a sector before the first partition.
+//! The boot attempt counter, in a sector before the first partition.
 //!
-//! It is for boards whose firmware cannot be asked to boot another slot once: there the default is
-//! changed for the trial, and this record says that it changes back unless the trial is kept.
+//! On firmware without a one-shot boot, a trial changes the default slot. This record causes the
+//! change to be reverted unless the trial is committed.
 
 use crate::slot::Slot;
 
 /// The record's sector: in the gap between the partition table and the first partition.
 pub const ATTEMPTS_SECTOR: u64 = 2048;
-/// What the record begins with.
+/// The record's magic bytes.
 const MAGIC: &[u8; 8] = b"BRMTRY1\n";
-/// Where its checksum is.
+/// The offset of its checksum.
 const CHECKSUM: usize = 508;
 
 /// A counted trial that has not ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Attempts {
-    /// The slot that is tried. If it fails, the other one boots again.
+    /// The slot on trial. If it fails, the other one boots again.
     pub trial: Slot,
-    /// How often it may still start.
+    /// The remaining boot attempts.
     pub left: u8,
 }
 
@@ -38,12 +38,12 @@ impl Attempts {
         bytes
     }
 
-    /// The sector of no record.
+    /// A sector without a record.
     pub fn none() -> [u8; 512] {
         [0; 512]
     }
 
-    /// Reads the sector. Whatever is not a whole record is none: a new card has zeros there.
+    /// Parses the sector; `None` if it is invalid, like the zeros on a new card.
     pub fn parse(bytes: &[u8; 512]) -> Option<Self> {
         let sum = crc32fast::hash(&bytes[..CHECKSUM]).to_le_bytes();
         if bytes[..8] != *MAGIC || bytes[CHECKSUM..] != sum {
@@ -68,7 +68,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_damaged_record_is_none(at in 0_usize..512, flip in 1_u8..) {
+        fn a_corrupt_record_is_ignored(at in 0_usize..512, flip in 1_u8..) {
             let mut bytes = Attempts::once(Slot::A).to_bytes();
             bytes[at] ^= flip;
             prop_assert_eq!(Attempts::parse(&bytes), None);

@@ -1,14 +1,14 @@
-//! `autoboot.txt`: which partition the firmware boots, and which one when it is asked to try.
+//! `autoboot.txt`: selects the firmware's default and tryboot partitions.
 
 use crate::slot::Slot;
 
-/// The file is one sector, so that it changes in one piece. The firmware reads no more of it.
+/// One sector, so that writes are atomic. The firmware reads no more than that.
 pub const AUTOBOOT_BYTES: usize = 512;
 
-/// What `autoboot.txt` says.
+/// The content of `autoboot.txt`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Autoboot {
-    /// The slot that boots. The other one boots when the firmware is asked to try.
+    /// The default slot. The other one is the tryboot slot.
     pub default: Slot,
 }
 
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_reads_back_as_it_was_written() {
+    fn the_file_round_trips() {
         for default in [Slot::A, Slot::B] {
             let autoboot = Autoboot { default };
             assert_eq!(Autoboot::parse(&autoboot.to_bytes()), Some(autoboot));
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cards_file_is_understood() {
+    fn a_new_cards_file_parses() {
         let text = "[all]\ntryboot_a_b=1\nboot_partition=2\n[tryboot]\nboot_partition=3\n";
         let bytes = [text.as_bytes(), &vec![b'\n'; AUTOBOOT_BYTES - text.len()]].concat();
         assert_eq!(Autoboot::parse(&bytes), Some(Autoboot { default: Slot::A }));
@@ -73,12 +73,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_without_harm(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
+        fn arbitrary_bytes_parse_without_panic(
+            bytes in prop::collection::vec(any::<u8>(), 0..600)
+        ) {
             let _ = Autoboot::parse(&bytes);
         }
 
         #[test]
-        fn any_lines_are_read_without_harm(text in "(\\[?(all|tryboot)?\\]?\n|[a-z_]{0,14}=[0-9]{0,3}\n){0,20}") {
+        fn arbitrary_lines_parse_without_panic(
+            text in "(\\[?(all|tryboot)?\\]?\n|[a-z_]{0,14}=[0-9]{0,3}\n){0,20}"
+        ) {
             let mut bytes = text.into_bytes();
             bytes.resize(AUTOBOOT_BYTES, b'\n');
             let _ = Autoboot::parse(&bytes);

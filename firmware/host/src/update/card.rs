@@ -1,4 +1,4 @@
-//! The card as updates see it: two slots, and one sector that says which of them boots.
+//! The boot disk's two slots, and the sector that selects between them.
 
 use std::{io, path::Path};
 
@@ -15,7 +15,7 @@ use crate::{
     slot::Slot,
 };
 
-/// The file whose one sector says which slot boots.
+/// The single-sector file that selects the boot slot.
 const AUTOBOOT: &str = "autoboot.txt";
 /// Where the partition table's four entries begin, in the first sector.
 const TABLE: usize = 446;
@@ -36,13 +36,13 @@ pub enum CardError {
     /// The disk cannot be written.
     #[error("cannot write to the SD card: it may be worn out or write-protected")]
     Write(#[source] io::Error),
-    /// The disk is no card of ours.
+    /// The disk does not have Bramble's layout.
     #[error("this is not a Bramble card: {0}")]
     NotACard(&'static str),
     /// `autoboot.txt` cannot be found on it.
     #[error("cannot access autoboot.txt on the card's first partition: flash the card again")]
     FindAutoboot(#[source] Fat32Error),
-    /// `autoboot.txt` says something unknown.
+    /// `autoboot.txt` is invalid.
     #[error("autoboot.txt on the card's first partition has unexpected contents")]
     Autoboot,
 }
@@ -69,20 +69,20 @@ pub(super) struct Extent {
 }
 
 impl Card {
-    /// Opens the disk that a board booted from.
+    /// Opens the boot disk.
     ///
     /// # Errors
-    /// If it cannot be read, or is no card of ours.
+    /// If it is unreadable or does not have Bramble's layout.
     pub fn open(disk: &Path) -> Result<Self, CardError> {
         let medium =
             Disk::open(disk).map_err(|error| CardError::Open(disk.display().to_string(), error))?;
         Self::of(Box::new(medium))
     }
 
-    /// The card that is on a medium.
+    /// Opens the disk on a medium.
     ///
     /// # Errors
-    /// If it cannot be read, or is no card of ours.
+    /// If it is unreadable or does not have Bramble's layout.
     pub fn of(mut medium: Box<dyn Medium>) -> Result<Self, CardError> {
         let mut table = [0; 512];
         medium.read(0, &mut table).map_err(CardError::Read)?;
@@ -92,17 +92,17 @@ impl Card {
         Ok(Self { medium, autoboot, slots: [a, b] })
     }
 
-    /// The slot that boots when nobody asks for another.
+    /// The slot that the firmware normally boots.
     ///
     /// # Errors
-    /// If the card cannot be read, or says something unknown.
+    /// If `autoboot.txt` is unreadable or invalid.
     pub fn default_slot(&mut self) -> Result<Slot, CardError> {
         let mut bytes = [0; AUTOBOOT_BYTES];
         self.read(self.autoboot * SECTOR, &mut bytes)?;
         Ok(Autoboot::parse(&bytes).ok_or(CardError::Autoboot)?.default)
     }
 
-    /// Makes a slot the default, unless it is.
+    /// Makes a slot the default. Writes nothing if it already is.
     ///
     /// # Errors
     /// If the card cannot be read or written.
@@ -113,12 +113,12 @@ impl Card {
         self.write_sector(self.autoboot, &Autoboot { default: slot }.to_bytes())
     }
 
-    /// Keeps the slot that runs: from now on it boots.
+    /// Commits the running slot as the default.
     ///
     /// # Errors
     /// If the card cannot be read or written.
     pub fn commit(&mut self, running: Slot) -> Result<(), CardError> {
-        // A record that outlived this would take the commit back at the next boot.
+        // A leftover attempt record would revert the commit at the next boot.
         self.set_attempts(None)?;
         self.set_default(running)
     }
@@ -131,7 +131,7 @@ impl Card {
         Ok(Attempts::parse(&self.read_sector(ATTEMPTS_SECTOR)?))
     }
 
-    /// Writes the record of a counted trial, or takes it away.
+    /// Writes or clears the record of a counted trial.
     ///
     /// # Errors
     /// If the card cannot be read or written.
@@ -182,14 +182,14 @@ fn find_autoboot(medium: &mut dyn Medium, boot: Extent) -> Result<u64, Fat32Erro
     volume.only_sector(&entry)
 }
 
-/// Where the boot partition and the two slots lie, checked.
+/// The validated extents of the boot partition and the two slots.
 fn partitions(table: &[u8; 512], sectors: u64) -> Result<[Extent; 3], CardError> {
     let no = CardError::NotACard;
     if table[510..] != [0x55, 0xaa] {
         return Err(no("it has no partition table"));
     }
     let mut found = [Extent { start: 0, bytes: 0 }; 3];
-    // Partitions lie behind the records and behind each other.
+    // Partitions must follow the records and each other.
     let mut end = ATTEMPTS_SECTOR + 2;
     for (index, partition) in found.iter_mut().enumerate() {
         let entry = &table[TABLE + ENTRY * index..][..ENTRY];
@@ -208,23 +208,23 @@ fn partitions(table: &[u8; 512], sectors: u64) -> Result<[Extent; 3], CardError>
     Ok(found)
 }
 
-/// What process 1 learns about updates before it does anything else.
+/// The state of a counted trial at boot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BootVerdict {
-    /// No counted trial is under way.
+    /// No counted trial is in progress.
     Settled,
-    /// A counted trial began; whatever ends it, the other slot boots next.
+    /// A counted trial has started. Any reset boots the other slot.
     Trial,
-    /// A counted trial ended before it was kept; the old slot runs again.
+    /// A counted trial ended without a commit, and the old slot is running.
     FellBack,
-    /// A slot was started again that had its trial: the other one is the default now. Reboot.
+    /// This slot has no attempts left, and the other is now the default. The caller must reboot.
     GiveUp,
-    /// Nothing could be learned, and why. The board boots on.
+    /// The state is unknown, for the given reason. The boot continues.
     Unknown(String),
 }
 
-/// Process 1's first act: counts the trial down, if there is one, and makes the old slot the default
-/// again, so that every reset from here on ends there.
+/// Consumes an attempt of a counted trial and restores the old default, so that any later reset
+/// rolls back. PID 1 calls this as early as it can.
 pub fn at_boot(card: &mut Card, running: Slot) -> BootVerdict {
     let looked = |card: &mut Card| {
         let Some(attempts) = card.attempts()? else { return Ok(BootVerdict::Settled) };

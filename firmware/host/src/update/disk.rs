@@ -1,4 +1,4 @@
-//! A real disk, past the kernel's caches.
+//! Disk access that bypasses the page cache.
 
 use std::{
     fs::{File, OpenOptions},
@@ -11,15 +11,15 @@ use rustix::fs::{Advice, OFlags, fadvise};
 
 use super::medium::Medium;
 
-/// Memory that the kernel hands to the disk as it is begins at such a multiple.
+/// The buffer alignment for `O_DIRECT`.
 const ALIGNMENT: usize = 4096;
-/// Bytes that are moved at a time.
+/// The size of one transfer.
 const PIECE: usize = 1 << 20;
 
 /// A block device, or a file that holds a card's image.
 #[derive(Debug)]
 pub struct Disk {
-    /// Reads and writes without a cache; `None` where nothing offers that.
+    /// The `O_DIRECT` handle; `None` if that is unsupported.
     direct: Option<File>,
     cached: File,
     bytes: u64,
@@ -39,10 +39,10 @@ impl Disk {
         Ok(Self { direct, ..Self::cached(cached)? })
     }
 
-    /// A disk that somebody opened, for as much as it was opened for.
+    /// Wraps an open file, with its existing access mode.
     ///
     /// # Errors
-    /// If its length cannot be told.
+    /// If its size cannot be determined.
     pub fn cached(mut file: File) -> io::Result<Self> {
         let bytes = file.seek(SeekFrom::End(0))?;
         let buffer = vec![0; PIECE + ALIGNMENT];
@@ -67,7 +67,7 @@ impl Medium for Disk {
             if is_read {
                 piece.copy_from_slice(buffer);
             } else {
-                // What is cached and on the disk already is forgotten, and read anew.
+                // Drop clean cached pages, so that the read reaches the disk.
                 let _ = fadvise(&self.cached, at, None, Advice::DontNeed);
                 self.cached.read_exact_at(piece, at)?;
             }
@@ -98,7 +98,7 @@ impl Medium for Disk {
     }
 }
 
-/// Whether the disk did it; a disk of larger sectors refuses small pieces without a cache.
+/// Whether direct I/O succeeded. A disk with larger sectors rejects small transfers.
 fn is_done(result: io::Result<()>) -> io::Result<bool> {
     match result {
         Ok(()) => Ok(true),
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn written_data_reads_back() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(3 << 20).unwrap();
         let mut disk = Disk::open(file.path()).unwrap();

@@ -1,4 +1,4 @@
-//! Writing an update into the slot that does not run.
+//! Installs an update into the inactive slot.
 
 use std::io::{self, BufReader, Read};
 
@@ -18,51 +18,51 @@ use crate::{board::Sources, slot::Slot};
 /// Bytes that are written and read back at a time.
 const PIECE: usize = 1 << 20;
 
-/// What runs now.
+/// The running OS.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunningSystem {
-    /// Its slot; `None` if nobody told.
+    /// Its slot, if known.
     pub slot: Option<Slot>,
     /// The boards it is for, see [`Header::board`].
     pub board: String,
     /// Its version.
     pub version: Version,
-    /// The highest counter that this board has kept.
+    /// The highest counter that this node has committed.
     pub counter: u64,
 }
 
-/// What is in a slot now, read back from the disk.
+/// An update that has been written and verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Installed {
-    /// Where.
+    /// The slot that holds it.
     pub slot: Slot,
-    /// What.
+    /// Its header.
     pub header: Header,
-    /// How many bytes differed from what was there and were written.
+    /// The number of bytes that differed and were written.
     pub written: u64,
 }
 
-/// An update was not installed. The running slot and what boots next are as before.
+/// An update was not installed. The running and default slots are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError {
-    /// The file is not acceptable.
+    /// The header is invalid or untrusted.
     #[error(transparent)]
     Head(#[from] ReadHeadError),
-    /// Nobody told which slot runs, so none can be written.
+    /// The running slot is unknown, so neither is safe to write.
     #[error("cannot install the update: the active slot is unknown")]
     UnknownSlot,
-    /// A trial is under way.
+    /// A trial boot is in progress.
     #[error("slot {0} is in a trial boot: wait until it is committed, or reboot to roll back")]
     Trial(Slot),
     /// It is for other boards.
     #[error("the update is for {update}, but this node is {board}")]
     OtherBoard {
-        /// Those it is for.
+        /// The update's board family.
         update: String,
-        /// This one.
+        /// This node's board family.
         board: String,
     },
-    /// It is older than what runs.
+    /// It is older than the running OS.
     #[error(
         "the update is older than the running OS: version {update} ({update_counter}), running \
          {running} ({running_counter}); downgrades are not allowed"
@@ -72,29 +72,29 @@ pub enum InstallError {
         update: Version,
         /// Its counter.
         update_counter: u64,
-        /// The version that runs.
+        /// The running version.
         running: Version,
-        /// The highest counter kept.
+        /// The highest committed counter.
         running_counter: u64,
     },
-    /// The slot is too small, or its size is no number of sectors.
+    /// The update exceeds the slot, or is not a whole number of sectors.
     #[error("the update has {update} bytes, but a slot on this card holds {slot}")]
     Size {
-        /// The update's.
+        /// The update's size.
         update: u64,
-        /// The slot's.
+        /// The slot's size.
         slot: u64,
     },
-    /// The file broke off or cannot be unpacked.
+    /// The file is truncated or cannot be decompressed.
     #[error("the update is incomplete or corrupt")]
     Body(#[source] io::Error),
-    /// What arrived is not what was signed.
+    /// The content does not match the signed digest.
     #[error("the update is corrupt: its contents do not match the signed checksum")]
     Digest,
     /// The card cannot be used.
     #[error(transparent)]
     Card(#[from] CardError),
-    /// The disk lost what was written.
+    /// Read-back verification failed.
     #[error("slot {0} failed read-back verification: the SD card is failing, replace it")]
     ReadBack(Slot),
     /// The boot settings of the running slot could not be carried over.
@@ -103,7 +103,7 @@ pub enum InstallError {
 }
 
 impl InstallError {
-    /// Whether the update was refused for what it is, before a byte of it was written.
+    /// Whether the update was rejected before anything was written.
     pub fn is_refusal(&self) -> bool {
         matches!(
             self,
@@ -117,7 +117,7 @@ impl InstallError {
     }
 }
 
-/// The boards that an update must be for to suit this machine.
+/// This machine's board family, which an update must match.
 pub fn family(sources: &Sources) -> String {
     match std::env::consts::ARCH {
         "aarch64" if crate::mailbox::is_raspberry_pi(sources) => "rpi".to_owned(),
@@ -126,11 +126,11 @@ pub fn family(sources: &Sources) -> String {
     }
 }
 
-/// Installs an update into the slot that does not run. `tell` hears how many bytes of the slot are
-/// done, of how many, twice: written, then read back.
+/// Installs an update into the inactive slot. `tell` receives the completed and total bytes, first
+/// for writing and then for verification.
 ///
 /// # Errors
-/// If the update is not acceptable or the card fails. What boots next is as before in any case.
+/// If the update is rejected or the disk fails. The default slot never changes.
 pub fn install(
     file: &mut dyn Read,
     card: &mut Card,
@@ -153,7 +153,7 @@ pub fn install(
     Ok(Installed { slot, header, written })
 }
 
-/// The slot that an update may go into, if it may.
+/// Checks that an update may be installed, and returns the target slot.
 fn admit(header: &Header, card: &mut Card, running: &RunningSystem) -> Result<Slot, InstallError> {
     let slot = running.slot.ok_or(InstallError::UnknownSlot)?;
     if card.default_slot()? != slot {
@@ -179,7 +179,7 @@ fn admit(header: &Header, card: &mut Card, running: &RunningSystem) -> Result<Sl
     Ok(slot.other())
 }
 
-/// Unpacks the body into the slot. What is there already is not written again: it spares the card.
+/// Decompresses the body into the slot, skipping unchanged chunks to reduce wear.
 fn write(
     file: &mut dyn Read,
     card: &mut Card,
@@ -207,7 +207,7 @@ fn write(
         slot_content.add(piece);
         tell(slot_content.bytes, header.slot.bytes);
     }
-    // To its end: the unpacker's own checksum stands there, and nothing may follow.
+    // Read to the end, to verify gzip's checksum and detect trailing data.
     let more = unpacked.read(&mut [0]).map_err(InstallError::Body)?;
     let mut body = unpacked.into_inner();
     let rest = io::copy(&mut body, &mut io::sink()).map_err(InstallError::Body)?;
@@ -263,7 +263,7 @@ impl Measure {
     }
 }
 
-/// Measures what is read through it.
+/// A reader that counts and hashes its data.
 struct Hashed<R> {
     reader: R,
     content: Measure,

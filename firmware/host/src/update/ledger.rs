@@ -1,6 +1,6 @@
-//! What a board remembers about updates, in its data folder.
+//! The update history, in the data directory.
 //!
-//! The card alone decides what boots. The ledger is for telling people, and for never going back.
+//! It does not affect which slot boots. It serves status reports and downgrade protection.
 
 use std::{
     fs, io,
@@ -13,71 +13,71 @@ use serde::{Deserialize, Serialize};
 use super::install::Installed;
 use crate::slot::Slot;
 
-/// The ledger's file in the data folder.
+/// The ledger's file in the data directory.
 const NAME: &str = "os.json";
-/// Bytes of a ledger, at most.
+/// The maximum file size.
 const BYTES_MAX: u64 = 64 << 10;
 
-/// The ledger cannot be kept.
+/// The ledger could not be saved.
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {
     /// It cannot be written.
     #[error("cannot write {}", .0.display())]
     Write(PathBuf, #[source] io::Error),
-    /// It cannot be put into words.
+    /// It cannot be serialized.
     #[error("failed to encode the update history")]
     Encode(#[source] serde_json::Error),
 }
 
-/// What a board remembers.
+/// A node's update history.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ledger {
-    /// The highest counter of an update that was kept.
+    /// The highest counter of a committed update.
     pub counter: u64,
-    /// What lies in the slot that does not run, whole and read back.
+    /// The verified update in the inactive slot.
     pub staged: Option<Staged>,
-    /// The trial that a reboot was asked for.
+    /// The requested trial boot.
     pub trial: Option<Trial>,
-    /// How the last update that failed did so.
+    /// The last failed update.
     pub failure: Option<Failure>,
 }
 
-/// An update that can be tried.
+/// An update that is ready for a trial boot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Staged {
     /// Its version.
     pub version: Version,
     /// Its counter.
     pub counter: u64,
-    /// Where it lies.
+    /// Its slot.
     pub slot: Slot,
 }
 
 /// A trial.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trial {
-    /// What is tried.
+    /// The update on trial.
     pub staged: Staged,
-    /// When the reboot was asked for, milliseconds since 1970.
+    /// When the reboot was requested, in milliseconds since the Unix epoch.
     pub at: u64,
     /// How often the daemon has started in it.
     pub starts: u32,
 }
 
-/// An update that was not kept.
+/// An update that was rolled back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     /// Its version.
     pub version: Version,
-    /// Why, for people.
+    /// A user-facing explanation.
     pub reason: String,
-    /// When that was known, milliseconds since 1970.
+    /// When the failure was detected, in milliseconds since the Unix epoch.
     pub at: u64,
 }
 
 impl Ledger {
-    /// The ledger in a data folder; an empty one if there is none that can be read.
+    /// Reads the ledger. A missing or unreadable one is empty.
     pub fn read(data_dir: &Path) -> Self {
         let path = data_dir.join(NAME);
         let is_bounded = fs::metadata(&path).is_ok_and(|data| data.len() <= BYTES_MAX);
@@ -91,10 +91,10 @@ impl Ledger {
         })
     }
 
-    /// Writes it, whole or not at all.
+    /// Saves the ledger atomically.
     ///
     /// # Errors
-    /// Those of the data folder.
+    /// If the file cannot be written.
     pub fn write(&self, data_dir: &Path) -> Result<(), LedgerError> {
         let path = data_dir.join(NAME);
         let bytes = serde_json::to_vec(self).map_err(LedgerError::Encode)?;
@@ -102,12 +102,12 @@ impl Ledger {
             .map_err(|error| LedgerError::Write(path.clone(), error))
     }
 
-    /// A file begins to arrive: what lay in the other slot is gone.
+    /// Clears the staged update, because its slot is about to be overwritten.
     pub fn begin_install(&mut self) {
         self.staged = None;
     }
 
-    /// A file has arrived.
+    /// Records a staged update.
     pub fn installed(&mut self, installed: &Installed) {
         self.staged = Some(Staged {
             version: installed.header.version.clone(),
@@ -116,7 +116,7 @@ impl Ledger {
         });
     }
 
-    /// The staged update is about to be tried; `None` if there is none.
+    /// Records a trial boot of the staged update; `None` if there is none.
     pub fn begin_trial(&mut self, now: u64) -> Option<Staged> {
         let staged = self.staged.clone()?;
         self.trial = Some(Trial { staged: staged.clone(), at: now, starts: 0 });
@@ -124,8 +124,8 @@ impl Ledger {
         Some(staged)
     }
 
-    /// The daemon starts in a slot: counts a trial's starts, and notices one that did not last.
-    /// Returns whether something changed.
+    /// Records a daemon start: counts it during a trial, and detects a rollback. Returns whether
+    /// the ledger changed.
     pub fn started(&mut self, running: Slot, is_default: bool, now: u64) -> bool {
         let Some(trial) = &mut self.trial else { return false };
         if trial.staged.slot != running {
@@ -136,7 +136,7 @@ impl Ledger {
             );
             self.fail(reason, now);
         } else if is_default {
-            // Kept, and the power failed before that was written down.
+            // The slot was committed, but power failed before the ledger was saved.
             self.kept();
         } else {
             trial.starts = trial.starts.saturating_add(1);
@@ -144,7 +144,7 @@ impl Ledger {
         true
     }
 
-    /// The trial was kept.
+    /// Records that the trial was committed.
     pub fn kept(&mut self) {
         if let Some(trial) = self.trial.take() {
             self.counter = self.counter.max(trial.staged.counter);
@@ -153,7 +153,7 @@ impl Ledger {
         }
     }
 
-    /// The trial is given up.
+    /// Records that the trial failed.
     pub fn fail(&mut self, reason: String, now: u64) {
         if let Some(trial) = self.trial.take() {
             self.failure = Some(Failure { version: trial.staged.version, reason, at: now });

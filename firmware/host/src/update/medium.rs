@@ -1,30 +1,30 @@
-//! Where a card's bytes are: a disk, or what a test makes of one.
+//! The block device interface, which tests replace.
 
 use std::io;
 
-/// Bytes of a sector. What is written in one is written whole or not at all.
+/// The sector size. A write of one sector is atomic.
 pub const SECTOR: u64 = 512;
 
-/// A disk that holds a card. Offsets and lengths are multiples of [`SECTOR`].
+/// A block device. Offsets and lengths are multiples of [`SECTOR`].
 pub trait Medium: Send {
-    /// How large it is.
+    /// Its size.
     fn bytes(&self) -> u64;
 
-    /// Reads what the medium itself holds, not what a cache remembers of it.
+    /// Reads from the device, bypassing caches.
     ///
     /// # Errors
-    /// Those of the disk; past its end, too.
+    /// On an I/O error or a read past the end.
     fn read(&mut self, offset: u64, into: &mut [u8]) -> io::Result<()>;
 
-    /// Writes. It holds after a power cut only once [`Medium::sync`] has returned.
+    /// Writes data, which is durable only after [`Medium::sync`] returns.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// On an I/O error.
     fn write(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Waits until everything that was written is on the medium.
+    /// Flushes all writes to the device.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// On an I/O error.
     fn sync(&mut self) -> io::Result<()>;
 }

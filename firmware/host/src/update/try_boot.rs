@@ -1,4 +1,4 @@
-//! Booting a slot once. Three ways, by what the kernel and the firmware can do.
+//! One-shot boot of a slot, by one of three methods, depending on the kernel and the firmware.
 
 use std::io;
 
@@ -12,15 +12,15 @@ use crate::{
     slot::Slot,
 };
 
-/// The sector by which an emulator's firmware is asked to try, beside the record of attempts.
+/// The sector for trial boot requests to an emulator's firmware, after the attempt record.
 pub const EMULATOR_SECTOR: u64 = ATTEMPTS_SECTOR + 1;
-/// What a kernel that knows Raspberry Pi's firmware passes on to it.
+/// The reboot argument that Raspberry Pi's kernel passes to the firmware.
 const TRY_BOOT: &str = "0 tryboot";
 
-/// How the board has to reboot, so that the other slot is tried.
+/// The kind of reboot that starts the trial.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reboot {
-    /// As always.
+    /// An ordinary reboot.
     Plain,
     /// With an argument for the kernel (`LINUX_REBOOT_CMD_RESTART2`).
     Argument(&'static str),
@@ -29,10 +29,10 @@ pub enum Reboot {
 /// The next boot could not be arranged; the old slot boots as before.
 #[derive(Debug, thiserror::Error)]
 pub enum ArmError {
-    /// The card refused.
+    /// The disk could not be updated.
     #[error("failed to mark slot {0} for a trial boot on the SD card")]
     Card(Slot, #[source] CardError),
-    /// The firmware refused.
+    /// The firmware request failed.
     #[error("failed to request a trial boot of slot {0} from the board's firmware")]
     Firmware(Slot, #[source] io::Error),
     /// The board could not roll back from the trial.
@@ -43,10 +43,9 @@ pub enum ArmError {
     Unavailable,
 }
 
-/// A way to boot a slot once. Whatever happens then, the boot after that is of the old slot, until
-/// [`Card::commit`].
+/// A method to boot a slot once. Until [`Card::commit`], the next boot uses the old slot.
 pub trait TryBoot: Send {
-    /// Its name, for people.
+    /// The display name.
     fn name(&self) -> &'static str;
 
     /// Whether [`TryBoot::arm`] can succeed on this board.
@@ -68,14 +67,14 @@ pub trait TryBoot: Send {
 
 /// Sets the firmware's flag that makes the next boot, and that one alone, a trial.
 pub trait RebootFlag: Send {
-    /// Sets it.
+    /// Sets the flag.
     ///
     /// # Errors
     /// If the firmware cannot be reached.
     fn set(&mut self, card: &mut Card) -> io::Result<()>;
 }
 
-/// Raspberry Pi's own kernel tells its firmware when it reboots.
+/// Uses the reboot argument, which Raspberry Pi's own kernel passes to the firmware.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct KernelTryBoot;
 
@@ -90,7 +89,7 @@ impl TryBoot for KernelTryBoot {
     }
 }
 
-/// The firmware's flag is set by us, and the reboot is plain.
+/// Sets the firmware's flag directly, before an ordinary reboot.
 #[derive(Debug)]
 pub struct FlagTryBoot<F>(pub F);
 
@@ -123,7 +122,7 @@ impl TryBoot for CountedTryBoot {
 
     fn arm(&mut self, card: &mut Card, trial: Slot) -> Result<Reboot, ArmError> {
         settle(card, trial)?;
-        // The record first: a default that nobody knows to be a trial would stay.
+        // Write the record first: without it, the new default would be permanent.
         card.set_attempts(Some(Attempts::once(trial)))
             .and_then(|()| card.set_default(trial))
             .map_err(|error| ArmError::Card(trial, error))?;
@@ -153,19 +152,19 @@ impl TryBoot for NoTryBoot {
     }
 }
 
-/// The running slot is the default, and no older trial is on record.
+/// Makes the running slot the default, and clears any earlier trial record.
 fn settle(card: &mut Card, trial: Slot) -> Result<(), ArmError> {
     card.commit(trial.other()).map_err(|error| ArmError::Card(trial, error))
 }
 
-/// The words between a guest and an emulator's firmware.
+/// The protocol between a guest and an emulator's firmware.
 pub mod emulator {
-    /// The firmware says that it can try, once.
+    /// The firmware supports a one-shot boot.
     pub const OFFER: &[u8; 16] = b"BRAMBLE CAN TRY\n";
-    /// The guest asks it to.
+    /// The guest requests a one-shot boot.
     pub const ASK: &[u8; 16] = b"BRAMBLE TRY ONE\n";
 
-    /// A sector that begins with one of them.
+    /// Pads a message to a sector.
     pub fn sector(words: &[u8; 16]) -> [u8; 512] {
         let mut bytes = [0; 512];
         bytes[..words.len()].copy_from_slice(words);

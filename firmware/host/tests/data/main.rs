@@ -24,10 +24,9 @@ use nix::{
 use tempfile::TempDir;
 
 const MIB: u64 = 1 << 20;
-/// Its number, linux/capability.h.
+/// From linux/capability.h.
 const CAP_SYS_RESOURCE: u32 = 24;
-/// Where the data partition begins, in mebibytes: after 4 of nothing and the three others, which
-/// these tests have small.
+/// The data partition's offset in MiB: after a 4 MiB gap and three small partitions.
 const DATA_AT: u64 = 42;
 
 /// A card in a loop device, its mounts, and the image's empty file system.
@@ -74,7 +73,7 @@ impl Card {
         Disk::named(&self.places, self.device.file_name().unwrap().to_str().unwrap())
     }
 
-    /// Opens the data partition as booting does. Says whether it is memory.
+    /// Opens the data partition as boot does. Returns whether it fell back to a tmpfs.
     fn open(&self) -> (bool, Findings) {
         let mut findings = Findings::default();
         let is_temporary = data::open(&self.places, Some(&self.disk()), &mut findings, &mut || {});
@@ -84,8 +83,8 @@ impl Card {
         (is_temporary, findings)
     }
 
-    /// Unmounts, and waits until nobody else has the file system: whoever makes a mount namespace beside
-    /// this test, as each container has one, gets a copy of every mount.
+    /// Unmounts and waits until the device is free. Mount namespaces that concurrent tests create
+    /// hold a copy of every mount.
     fn unmount(&self) {
         while let Err(errno) = umount2(&self.places.data, MntFlags::empty()) {
             assert_eq!(errno, Errno::EBUSY);
@@ -104,14 +103,14 @@ impl Card {
         OpenOptions::new().read(true).write(true).open(self.disk().partition(4)).unwrap()
     }
 
-    /// Writes somewhere on the card. Not every kernel knows its partitions before booting does.
+    /// Writes to the whole-disk device, because the kernel may not know the partitions yet.
     fn write(&self, bytes: &[u8], at: u64) {
         let device = OpenOptions::new().write(true).open(&self.device).unwrap();
         device.write_all_at(bytes, at).unwrap();
         device.sync_all().unwrap();
     }
 
-    /// Takes the card out and puts it back, perhaps changed.
+    /// Detaches and reattaches the loop device.
     fn replug(&mut self, options: &[&str]) {
         run("losetup", &["-d", self.device.to_str().unwrap()]).unwrap();
         self.device = attach(&self.root.path().join("card.img"), options);
@@ -122,7 +121,7 @@ impl Card {
         space.f_blocks * space.f_frsize / MIB
     }
 
-    /// Where the kernel may not, so that there is a second group of blocks.
+    /// Resizes offline if online resizing is not permitted, so that there is a second block group.
     fn grow_by_hand(&mut self) {
         if may_grow() {
             return;
@@ -155,20 +154,20 @@ fn attach(image: &Path, options: &[&str]) -> PathBuf {
     PathBuf::from(name.trim())
 }
 
-/// What a program printed, if it ended well.
+/// A program's output, if it succeeded.
 fn run(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program).args(arguments).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Whether this machine's kernel lets us grow a mounted file system; some containers' does not.
+/// Whether online resizing is permitted, which it is not in some containers.
 fn may_grow() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap();
     let capabilities = status.lines().find_map(|line| line.strip_prefix("CapEff:")).unwrap();
     u64::from_str_radix(capabilities.trim(), 16).unwrap() >> CAP_SYS_RESOURCE & 1 == 1
 }
 
-/// What is noted when a partition was grown.
+/// The expected note after a partition has grown.
 fn noted(before: &str, mebibytes: u64) -> Option<String> {
     let grown = format!("grown to {mebibytes} MiB");
     let parts = [before, if may_grow() { &grown } else { "" }];
@@ -227,7 +226,7 @@ fn a_card_that_was_copied_to_a_bigger_one_grows_and_keeps_its_files() {
 }
 
 #[test]
-fn a_missing_partition_is_made() {
+fn a_missing_partition_is_created() {
     let mut card = Card::new(200, None);
     let (is_temporary, findings) = card.open();
     assert!(!is_temporary, "{:?}", findings.problems);
@@ -240,7 +239,7 @@ fn a_missing_partition_is_made() {
 }
 
 #[test]
-fn a_lost_superblock_is_taken_from_its_copy() {
+fn a_lost_superblock_is_restored_from_its_backup() {
     let mut card = Card::new(400, Some(64));
     card.open();
     card.grow_by_hand();
@@ -257,7 +256,7 @@ fn a_lost_superblock_is_taken_from_its_copy() {
 }
 
 #[test]
-fn a_file_system_that_says_it_has_errors_is_repaired() {
+fn a_file_system_with_the_error_flag_is_repaired() {
     let card = Card::new(200, Some(64));
     card.open();
     fs::write(card.places.bramble().join("kept"), "still here").unwrap();
@@ -301,13 +300,13 @@ fn a_full_partition_is_used() {
     card.unmount();
     let (is_temporary, findings) = card.open();
     assert!(!is_temporary, "{:?}", findings.problems);
-    // That it is full, the daemon says.
+    // The daemon reports the full disk, not the boot.
     assert_eq!(findings.problems, Vec::<String>::new());
     card.unmount();
 }
 
 #[test]
-fn a_write_protected_card_leaves_memory() {
+fn a_write_protected_card_falls_back_to_tmpfs() {
     let mut card = Card::new(132, Some(64));
     card.replug(&["--read-only"]);
     let (is_temporary, findings) = card.open();
@@ -317,7 +316,7 @@ fn a_write_protected_card_leaves_memory() {
 }
 
 #[test]
-fn somebody_elses_partition_is_not_touched() {
+fn a_foreign_partition_is_not_touched() {
     let card = Card::new(132, Some(64));
     card.write(&[0x07], 446 + 3 * 16 + 4);
     card.write(b"NTFS", DATA_AT * MIB + 3);

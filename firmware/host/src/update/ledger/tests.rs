@@ -11,7 +11,7 @@ fn on_trial() -> Ledger {
 }
 
 #[test]
-fn it_reads_back_and_garbage_is_an_empty_one() {
+fn the_ledger_round_trips_and_a_corrupt_one_is_empty() {
     let folder = tempfile::tempdir().unwrap();
     assert_eq!(Ledger::read(folder.path()), Ledger::default());
     let ledger = on_trial();
@@ -22,7 +22,7 @@ fn it_reads_back_and_garbage_is_an_empty_one() {
 }
 
 #[test]
-fn a_trial_that_is_kept_raises_the_counter() {
+fn a_commit_raises_the_counter() {
     let mut ledger = on_trial();
     assert!(ledger.started(Slot::B, false, 2));
     assert_eq!(ledger.trial.as_ref().map(|trial| trial.starts), Some(1));
@@ -31,14 +31,14 @@ fn a_trial_that_is_kept_raises_the_counter() {
 }
 
 #[test]
-fn a_trial_that_is_the_default_already_was_kept() {
+fn a_trial_of_the_default_slot_counts_as_committed() {
     let mut ledger = on_trial();
     assert!(ledger.started(Slot::B, true, 2));
     assert_eq!(ledger, Ledger { counter: 7, ..Ledger::default() });
 }
 
 #[test]
-fn the_old_slot_coming_back_is_a_failure_that_says_why() {
+fn a_rollback_is_recorded_with_its_reason() {
     let mut ledger = on_trial();
     assert!(ledger.started(Slot::A, true, 9));
     let failure = ledger.failure.clone().unwrap();
