@@ -1,7 +1,7 @@
-//! The appliance: this program as the first process of a board.
+//! The appliance: this program as PID 1.
 //!
-//! Boots the board, becomes the keeper, and sees the board off when the keeper has ended. Runs with
-//! one thread from the first line to the last.
+//! It boots the node, becomes the supervisor, and reboots or powers off when the supervisor
+//! returns. It is single-threaded throughout.
 
 pub(crate) mod services;
 
@@ -29,25 +29,25 @@ use bramble_node::hostname;
 
 use crate::{Daemon, log};
 
-/// The argument by which process 1 starts the daemon proper.
+/// The argument with which PID 1 starts the daemon.
 pub(crate) const DAEMON: &str = "appliance-daemon";
-/// How the kernel's first process is called.
+/// The program name of PID 1.
 const FIRST: &str = "init";
-/// The card's settings, as they were read at boot, for the daemon.
+/// The daemon's copy of the configuration that was read at boot.
 const SETTINGS: &str = "bramble.toml";
-/// The control group above the containers'.
+/// The parent cgroup of all containers.
 const CGROUP: &str = "/bramble";
-/// How often the daemon of a system on trial may fail before the old system is called back.
+/// The number of daemon failures that roll back a trial boot.
 const FAILURES_ON_TRIAL: u32 = 6;
-/// Time to read what stands on the console before a board that cannot go on starts anew.
+/// The delay before rebooting after a fatal error, so that the console can be read.
 const LAST_WORDS: Duration = Duration::from_secs(30);
 
-/// Whether this process is the first of a board, rather than of a container.
+/// Whether this process is PID 1 of an appliance, rather than of a container.
 pub(crate) fn is_first_process(name: &Path) -> bool {
     std::process::id() == 1 && name.file_name().is_some_and(|name| name == FIRST)
 }
 
-/// Is the board's first process, to its end.
+/// The entry point of PID 1.
 pub(crate) fn run() -> ! {
     let places = Places::default();
     let boot::Boot { mut report, card, mut watchdog } = boot::run(crate::built_at());
@@ -78,7 +78,7 @@ pub(crate) fn run() -> ! {
     if is_power_off { power::power_off() } else { power::reboot() }
 }
 
-/// Everything between the boot and the keeper: settings, name, folders.
+/// Prepares the settings, hostname and directories before the supervisor starts.
 fn prepare(
     places: &Places,
     report: &mut Report,
@@ -109,7 +109,7 @@ fn prepare(
             Consoles::print(&format!("problem: {problem}"));
         }
     }
-    // With the cluster's key in it: nobody but us reads it.
+    // The file contains the cluster key, so it is private.
     let mut settings = fs::OpenOptions::new();
     settings.create(true).write(true).truncate(true).mode(0o600);
     std::io::Write::write_all(&mut settings.open(run.join(SETTINGS))?, card.unwrap_or_default())?;
@@ -118,13 +118,13 @@ fn prepare(
     if report.data_is_temporary {
         fs::write(layout.diskless_marker(), "")?;
     } else {
-        // The root is memory: what containers mount from it and is not there is made on the disk.
+        // The root is in memory, so missing bind mount sources are created on the data partition.
         fs::create_dir_all(layout.paths())?;
     }
     Ok(layout)
 }
 
-/// The daemon proper, as process 1 starts it: everything is where [`prepare`] put it.
+/// The daemon's options on an appliance, with the paths from [`prepare`].
 pub(crate) fn daemon() -> Daemon {
     let places = Places::default();
     let run_dir = places.bramble_run();

@@ -1,5 +1,5 @@
-//! `bramble daemon`: a machine as a board. This process becomes the keeper; the daemon proper is its
-//! child, this command again with `--kept`. On an appliance process 1 is the keeper.
+//! `bramble daemon`: runs a Linux host as a node. This process becomes the supervisor, and starts
+//! the daemon by running the same command with `--kept`. On an appliance, PID 1 is the supervisor.
 
 mod node;
 pub(crate) mod runtime;
@@ -22,11 +22,11 @@ use clap::{
 
 use crate::log;
 
-/// Where a board keeps what must survive a power cut.
+/// The default directory for persistent data.
 const DATA_DIR: &str = "/var/lib/bramble";
-/// Where it keeps what must not.
+/// The default directory for files that must not survive a reboot.
 const RUN_DIR: &str = "/run/bramble";
-/// The control group above its containers'.
+/// The default parent cgroup of all containers.
 const CGROUP: &str = "/bramble";
 /// Set to 1 by a systemd unit with `Delegate=yes`.
 const DELEGATED: &str = "BRAMBLE_CGROUP_DELEGATED";
@@ -61,10 +61,10 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// Runs the board until it is asked to end.
+    /// Runs the node until it is shut down.
     ///
     /// # Errors
-    /// If the configuration cannot be used, or a keeper cannot begin here.
+    /// If the configuration is invalid or the supervisor cannot start.
     pub fn run(mut self) -> Result<()> {
         log::start_in(&self.run_dir);
         let config = self.read_config()?;
@@ -91,7 +91,7 @@ impl Daemon {
         }
     }
 
-    /// Takes what containers had of the network off the machine, which may go on without us.
+    /// Removes container networking from the host, which keeps running without Bramble.
     fn clean_network(&self) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let clean = |runtime: tokio::runtime::Runtime| {
@@ -110,12 +110,12 @@ impl Daemon {
         }
     }
 
-    /// Where things are on this board.
+    /// This node's directory layout.
     pub(crate) fn layout(&self) -> Layout {
         Layout::new(&self.run_dir, &self.data_dir, &self.cgroup)
     }
 
-    /// Where its API answers.
+    /// The path of the API socket.
     pub(crate) fn socket(&self) -> PathBuf {
         self.layout().api_socket()
     }
@@ -144,8 +144,8 @@ impl Daemon {
         }
     }
 
-    /// The settings. An appliance has nobody before it who could mend them, so it goes on with
-    /// what is sound; what is not stands in the report of its boot.
+    /// Reads the configuration. An appliance is unattended, so it continues with the valid
+    /// settings; the boot report lists the others.
     fn read_config(&self) -> Result<Config> {
         match &self.config {
             Some(path) if self.appliance => {
@@ -175,12 +175,12 @@ impl Daemon {
     }
 }
 
-/// A folder, absolute: what is in it is named to other processes, which may be elsewhere.
+/// Parses a path and makes it absolute, because processes in other directories receive it.
 fn folder() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(std::path::absolute)
 }
 
-/// Ends this process with a code that the keeper understands.
+/// Exits with a status that the supervisor interprets.
 #[expect(clippy::exit, reason = "the exit code is how the daemon speaks to the keeper")]
 fn end(code: i32) -> ! {
     std::process::exit(code)
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_may_be_named_from_where_the_daemon_is_started() {
+    fn relative_directories_are_made_absolute() {
         let line = ["bramble", "--data-dir", "watch", "--run-dir", "watch/run"];
         let daemon = Line::parse_from(line).daemon;
         let here = std::env::current_dir().unwrap();

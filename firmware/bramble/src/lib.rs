@@ -1,14 +1,14 @@
-//! The firmware: everything that a board runs.
+//! The firmware: everything that runs on a node.
 //!
-//! One file plays every part. Which one is told by its name and arguments:
-//! - `/init`, as the first process, is an appliance: it boots the board and becomes the keeper.
+//! This is a multi-call binary, whose name and arguments select its role:
+//! - `/init`, as PID 1, boots an appliance and becomes the supervisor.
 //! - `modprobe` is called by the kernel and loads a module.
 //! - `oci` is the short-lived helper that starts a process in a container.
-//! - [`Daemon`] is a board on a machine: it becomes the keeper and starts the daemon proper as its
-//!   child (see `containers::keeper`), which `daemon::node` wires together.
+//! - [`Daemon`] runs a node on a Linux host. It becomes the supervisor (`containers::keeper`) and
+//!   starts the daemon (`daemon::node`) as its child.
 //!
-//! Two programs are made of it: `bramble-init` is what cards carry, and these parts are all that it
-//! has; `bramble` has the command line, the lab and the demonstration too.
+//! The crate builds two programs. `bramble-init`, for appliances, has only these roles; `bramble`
+//! adds the CLI, the lab and the demo.
 //!
 //! This crate only constructs the components of the other crates and starts their tasks.
 
@@ -31,11 +31,11 @@ pub use witness::Witness;
 #[global_allocator]
 static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
 
-/// Plays the part that the kernel, or this program itself, called it for. `None` if a person did.
+/// Runs the internal role that the kernel or this program invoked; `None` for a user's command.
 ///
-/// Comes before everything else in `main`: some parts must stay single-threaded and small.
+/// Call it first in `main`: some roles must stay single-threaded and small.
 pub fn play_part() -> Option<ExitCode> {
-    // What is built together with tests unwinds. It shall end as a release does, not go on without one task.
+    // Test builds unwind. Abort as a release does, instead of continuing without the failed task.
     if cfg!(panic = "unwind") {
         let tell = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
@@ -65,7 +65,7 @@ fn built_at() -> Duration {
     bramble_host::clock::built_at(stated.into_iter().flatten().next())
 }
 
-/// How the daemon of a card ends. Says what went wrong, once, as a chain.
+/// The appliance daemon's exit status. Prints an error once, with its causes.
 fn exit_code(result: anyhow::Result<()>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -12,8 +12,8 @@ use tracing_subscriber::{
     Layer, filter::Targets, fmt, layer::SubscriberExt, util::SubscriberInitExt,
 };
 
-/// What is logged unless `BRAMBLE_LOG` says otherwise. The consensus library takes for errors what
-/// a cut cable does, and that of netlink what we expect.
+/// The default for `BRAMBLE_LOG`. It quiets openraft, which logs network outages as errors, and the
+/// netlink library, which warns about expected conditions.
 const LOG: &str = "info,openraft=off,mdns_sd=error,nlink=error";
 /// The boot phase that saves a kernel panic. It has a note only if it saved one.
 const PANIC_PHASE: &str = "log";

@@ -12,8 +12,7 @@ use futures_util::FutureExt;
 use tokio::sync::watch;
 use tracing::warn;
 
-/// What the kernel is told of the daemon for when memory runs out (proc(5), `oom_score_adj`):
-/// containers go first. Process 1 never goes.
+/// The daemon's `oom_score_adj` (proc(5)), so that containers are killed first. PID 1 is exempt.
 const OOM_SCORE_ADJUSTMENT: &str = "-500";
 
 /// Starts the uplink, driver loading and power monitoring. Returns the uplink's status.
@@ -34,14 +33,14 @@ pub(crate) fn start(
     status
 }
 
-/// Says on the console that the board can be talked to, and how long that took.
+/// Prints on the console that the API is ready, with the time since PID 1 started.
 pub(crate) fn say_ready(report: Option<&Report>) {
     let kernel = report.map_or(0, |report| report.kernel_ms);
     let now = u64::try_from(clock::since_power_on().as_millis()).unwrap_or(u64::MAX);
     Consoles::print(&format!("API ready after {} ms", now.saturating_sub(kernel)));
 }
 
-/// The kernel announces devices to whoever listens; a thread listens.
+/// Loads drivers for hotplugged devices on a dedicated thread.
 async fn load_drivers() -> Result<Infallible> {
     let (ended, end) = tokio::sync::oneshot::channel();
     std::thread::Builder::new()
@@ -49,7 +48,7 @@ async fn load_drivers() -> Result<Infallible> {
         .stack_size(256 * 1024)
         .spawn(move || {
             let Err(error) = modules::watch(&Places::default());
-            // Nobody waits for it when the daemon ends.
+            // The receiver is gone if the daemon is exiting.
             let _ = ended.send(error);
         })
         .context("cannot start the driver loading thread")?;

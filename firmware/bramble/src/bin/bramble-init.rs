@@ -1,5 +1,4 @@
-//! What a card carries as `/init`: the firmware, and nothing for people to type. They speak to the
-//! board from elsewhere.
+//! The appliance's `/init`: the firmware without the CLI, which users run on another machine.
 
 #![forbid(unsafe_code)]
 

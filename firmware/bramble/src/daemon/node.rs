@@ -1,6 +1,6 @@
-//! The daemon proper: starts every part of a board in order, watches over them, ends them in order.
+//! The daemon: starts, monitors and stops a node's components.
 //!
-//! The order is the order of need: whom nobody needs starts last and ends first.
+//! They start in dependency order and stop in reverse.
 
 mod ending;
 mod tasks;
@@ -52,23 +52,23 @@ use self::tasks::{Tasks, serve_api, serve_dashboard, start_controllers};
 use super::Daemon;
 use crate::appliance::services;
 
-/// What people may ask for at a time: a cluster.
+/// The capacity of the queue for `docker swarm init` and `join` requests.
 const REQUESTS: usize = 4;
 
-/// How the daemon ended.
+/// The reason why the daemon exits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
-    /// It was asked to; the keeper ends too.
+    /// A shutdown was requested. The supervisor exits too.
     Orderly,
-    /// It left its cluster and starts afresh.
+    /// The node left its cluster, and the daemon restarts.
     Restart,
-    /// The keeper ends too, and the board reboots.
+    /// The supervisor exits too, and the node reboots.
     Reboot,
-    /// The keeper ends too, and the board switches itself off.
+    /// The supervisor exits too, and the node powers off.
     PowerOff,
 }
 
-/// Every part of a running board.
+/// The components of a running node.
 struct Parts {
     keeper: Keeper,
     engine: Engine,
@@ -82,10 +82,10 @@ struct Parts {
     os: LocalOs,
 }
 
-/// Runs the board until it is asked to end, or a part of it fails.
+/// Runs the node until it is shut down or a component fails.
 ///
 /// # Errors
-/// If a part fails. The keeper then starts another daemon, which finds the containers again.
+/// If a component fails. The supervisor then starts a new daemon, which reattaches to containers.
 pub(crate) async fn run(
     daemon: &Daemon,
     config: Config,
@@ -151,7 +151,7 @@ pub(crate) async fn run(
     supervise(daemon, &parts, &socket, tasks, signals).await
 }
 
-/// Runs the agent and waits for a reason to end. Shuts down in order, unless that is a failure.
+/// Runs the agent until there is a reason to exit. Shuts down cleanly, except after a failure.
 async fn supervise(
     daemon: &Daemon,
     parts: &Parts,
@@ -178,7 +178,7 @@ async fn supervise(
     end
 }
 
-/// How process 1 started the board, and what it found wrong; a machine has no such report.
+/// Loads PID 1's boot report and raises its health warnings. A Linux host has no report.
 fn load_report(daemon: &Daemon, warnings: &HealthWarnings) -> Option<Report> {
     match Report::load(&daemon.run_dir) {
         Ok(report) => {
@@ -223,7 +223,7 @@ async fn start(
     let limits = registries::limits(&config.images);
     let options = ImageStoreOptions { registries, limits, ..options };
     let images = bramble_threads::spawn_blocking(|| ImageStore::open(options)).await??;
-    // Without a report an appliance cannot know, and says no more than it did.
+    // An appliance without a report may be in a trial boot, so it announces no new capabilities.
     let is_trial = report.map_or(daemon.appliance, |report| report.is_trial);
     description.understands = capabilities::at_start(&daemon.data_dir, is_trial);
     let settings = peering_config(daemon, config, &description)?;
@@ -236,7 +236,7 @@ async fn start(
     let manager = match Manager::start(folder, peering.clone()).await {
         Ok(manager) => manager,
         Err(error) => {
-            // It would hold its port as long as this process lives.
+            // Otherwise peering would hold its port until this process exits.
             peering.shut_down().await;
             return Err(anyhow!(error).context("failed to start the manager"));
         }
@@ -256,7 +256,7 @@ async fn start(
     Ok(Parts { keeper, engine, links, images, peering, manager, agent, restart, warnings, os })
 }
 
-/// What the board's own networks must leave room for.
+/// Provides the addresses and ports that local networks must not conflict with.
 fn look_around(peering: &Peering, agent: &CurrentAgent) -> LookAround {
     let (peering, agent) = (peering.clone(), agent.clone());
     Arc::new(move || {
@@ -268,11 +268,11 @@ fn look_around(peering: &Peering, agent: &CurrentAgent) -> LookAround {
     })
 }
 
-/// Runs the agent while this board is a member. A board that ceases to be one starts afresh.
+/// Runs the agent while this node is a member. The daemon restarts when the membership ends.
 async fn run_agent(daemon: &Daemon, parts: &Parts) -> Result<End> {
     let mut membership = parts.peering.membership();
     let member = tokio::select! {
-        // A member is not alone for a moment: that would take the mesh away under its containers.
+        // Check membership first: even briefly running standalone would tear down the mesh.
         biased;
         member = membership.wait_for(|membership| membership.member().is_some()) => member,
         never = serve_containers_alone(&parts.links, bramble_agent::RESOLV_CONF.into()) => match never {},
@@ -287,7 +287,7 @@ async fn run_agent(daemon: &Daemon, parts: &Parts) -> Result<End> {
         instance: parts.peering.instance().0,
         sources: Sources::default(),
         links: parts.links.clone(),
-        // A card has no udev.
+        // An appliance has no udev.
         names_devices: daemon.appliance,
     };
     let manager = parts.manager.clone();
@@ -299,7 +299,8 @@ async fn run_agent(daemon: &Daemon, parts: &Parts) -> Result<End> {
     tokio::select! {
         error = agent.failed() => {
             if leave::is_in_progress(&daemon.data_dir) {
-                // Leaving the cluster ended it, and asks for a restart when its tasks have stopped.
+                // Leaving the cluster stopped the agent, and requests a restart once the tasks
+                // stop.
                 std::future::pending::<()>().await;
             }
             Err(anyhow!(error).context("the agent has stopped"))
@@ -405,7 +406,7 @@ async fn control(
     })
 }
 
-/// What the board says of itself; its problems are a label that comes and goes.
+/// The initial node description. The label with health warnings is maintained separately.
 fn describe(config: &Config) -> Result<NodeDescription> {
     let (hostname, labels) = (config.board.hostname.as_deref(), config.board.labels.clone());
     let version = env!("CARGO_PKG_VERSION");
@@ -426,7 +427,7 @@ fn peering_config(
         applies: discovery::requests_approval(&config.cluster, daemon.appliance),
         discovery: Discovery::Mdns(uplink::settings::discovery_interfaces(config)),
         description: description.clone(),
-        // A machine without a clock starts from here.
+        // The lower bound for the time on a host without an RTC.
         built_at: Timestamp::from_millis(crate::built_at().as_secs() * 1000),
     })
 }

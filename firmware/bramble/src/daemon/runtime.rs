@@ -8,13 +8,13 @@ use tokio::runtime::{Builder, Runtime};
 
 /// Threads that run the daemon's tasks.
 const WORKERS: usize = 2;
-/// Threads for what blocks: unpacking, file system calls.
+/// Threads for blocking work, such as unpacking and file system calls.
 const BLOCKING_THREADS: usize = 16;
 /// Threads that apply entries, read the log, and save and send snapshots.
 const RAFT_BLOCKING_THREADS: usize = 8;
 /// Gives Raft three times the CPU share of the daemon's other threads.
 const RAFT_NICE: i32 = -5;
-/// An idle board keeps no idle threads.
+/// Short, so that an idle node keeps no idle threads.
 const BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(2);
 
 /// Starts the runtime for everything but Raft.

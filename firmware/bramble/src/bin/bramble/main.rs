@@ -1,10 +1,10 @@
-//! The whole program: the firmware of a board, and what people type.
+//! The full program: the firmware and the CLI.
 //!
-//! - `bramble daemon` runs this machine as a board.
+//! - `bramble daemon` runs this host as a node.
 //! - `bramble witness` votes in a cluster and runs nothing.
-//! - `bramble lab` and `bramble demo` are a cluster of virtual boards on one machine.
+//! - `bramble lab` and `bramble demo` run a cluster of virtual nodes on one host.
 //! - `bramble whoami` is the built-in service.
-//! - Everything else is a client of a board's API.
+//! - All other commands are clients of a node's API.
 
 #![forbid(unsafe_code)]
 
@@ -41,7 +41,7 @@ enum Verb {
     Client(bramble_client::Command),
 }
 
-// What stays in memory is parsed by itself, if it can be: all commands together take half a megabyte.
+// Long-running commands are parsed separately if possible: the full command tree takes 0.5 MB.
 #[derive(Debug, Parser)]
 enum Server {
     /// Run this host as a cluster node

@@ -1,4 +1,4 @@
-//! Writes the manual: a page for each command, and what completes words in shells. For packages.
+//! Generates man pages and shell completions for packages.
 
 use std::path::Path;
 
@@ -6,11 +6,11 @@ use anyhow::{Context, Result};
 use clap::Command;
 use clap_complete::{Shell, generate_to};
 
-/// The variable that says where the manual goes.
+/// The environment variable that sets the output directory.
 pub(super) const FOLDER: &str = "BRAMBLE_MANUAL";
 
 pub(super) fn write(line: Command, folder: &Path) -> Result<()> {
-    // A page for the help of each command would say nothing.
+    // The `help` subcommands need no man pages.
     let mut line = line.disable_help_subcommand(true);
     let cannot = || format!("cannot write the manual to {}", folder.display());
     for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {

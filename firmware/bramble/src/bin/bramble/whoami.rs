@@ -1,5 +1,5 @@
-//! The built-in service: answers every request with who it is. For demonstrations and tests; the
-//! image is this very binary and nothing else (`bramble image whoami` writes it).
+//! The built-in HTTP service for demos and tests, which responds with its identity. Its image
+//! contains only this binary (`bramble image whoami` writes it).
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -13,7 +13,7 @@ use tokio::{
 
 /// The largest request head that is read; browsers send less.
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
-/// How long a client may take to ask.
+/// The timeout for one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Connections waiting to be accepted.
 const BACKLOG: u32 = 128;
@@ -27,11 +27,11 @@ pub(crate) struct Whoami {
 }
 
 impl Whoami {
-    /// Serves until SIGTERM or SIGINT. As process 1 of a container it must ask for them: the kernel
-    /// drops signals that process 1 does not handle.
+    /// Serves until SIGTERM or SIGINT. Both need handlers, because the kernel drops unhandled
+    /// signals to a container's PID 1.
     ///
     /// # Errors
-    /// If the address cannot be used.
+    /// If the address cannot be bound.
     pub(crate) fn run(self) -> Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
@@ -48,7 +48,7 @@ impl Whoami {
     }
 }
 
-/// Several replicas share the port of a board's network; the kernel deals connections out to them.
+/// Uses `SO_REUSEPORT`, so that replicas on the host network can share a port.
 fn listen(address: SocketAddr) -> Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
@@ -61,7 +61,7 @@ async fn serve(listener: TcpListener) -> Result<()> {
     loop {
         let (connection, client) = listener.accept().await?;
         tokio::spawn(async move {
-            // A client that goes away, or never asks, is no concern of the others.
+            // A failed or idle connection does not affect the others.
             let _ = tokio::time::timeout(REQUEST_TIMEOUT, answer(connection, client)).await;
         });
     }

@@ -1,4 +1,4 @@
-//! How the daemon ends, or begins anew in its own place.
+//! Shutdown and re-execution of the daemon.
 
 use std::{
     convert::Infallible, future::pending, io, os::unix::process::CommandExt, path::Path,
@@ -15,12 +15,12 @@ use tracing::{info, warn};
 
 use super::{End, Parts};
 
-/// How long the cluster has to start replacements elsewhere when this board ends in order.
+/// How long the cluster has to start replacement tasks during a clean shutdown.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long whoever told the board to leave or join a cluster has to read the answer.
+/// Lets the response to a join or leave request reach the client.
 const FAREWELL: Duration = Duration::from_millis(200);
 
-/// Ends every part in order. Returns unless the daemon begins anew.
+/// Stops all components in order. Does not return if the daemon re-executes.
 pub(super) async fn end(
     end: End,
     parts: &Parts,
@@ -29,7 +29,7 @@ pub(super) async fn end(
 ) {
     info!(?end, "shutting down");
     if end == End::Restart {
-        // Its cluster is another now, or none.
+        // The node has changed or left its cluster.
         socket.rest();
         sleep(FAREWELL).await;
     } else if let Some(agent) = parts.agent.get() {
@@ -45,8 +45,8 @@ pub(super) async fn end(
     }
 }
 
-/// Why the first part of the daemon ended that should not have. Many end with the agent of a board that
-/// leaves its cluster.
+/// Waits for the first unexpected task exit. Exits are expected while the node leaves its cluster,
+/// because many tasks stop with the agent.
 pub(super) async fn first_failure(
     tasks: &mut JoinSet<Result<Infallible>>,
     data_dir: &Path,
@@ -64,8 +64,7 @@ pub(super) async fn first_failure(
     pending().await
 }
 
-/// Begins anew in this very process, so that whoever asks the board meanwhile waits a moment instead of
-/// finding nobody.
+/// Re-executes the daemon with the API listener open, so that clients wait instead of failing.
 fn begin_anew(socket: &Socket) -> io::Error {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();
