@@ -1,4 +1,4 @@
-//! A card: a partition table, the partition that owners edit, two slots and the data partition.
+//! The SD card layout: a partition table, the settings partition, two slots and the data partition.
 
 use std::{
     fs::File,
@@ -14,12 +14,11 @@ use crate::progress::Progress;
 pub(crate) const SECTOR: usize = 512;
 /// Bytes of a mebibyte.
 pub(crate) const MEBIBYTE: usize = 1 << 20;
-/// The disk's identity in its partition table, the same on every card.
+/// The MBR disk signature, which is the same on every card.
 const DISK_ID: u32 = 0xb4a4_b1e0;
-/// Every partition of a card begins on a multiple of this many sectors, the first after 4 MiB:
-/// where the erase blocks of cards begin.
+/// The partition alignment in sectors: 4 MiB, to match the erase blocks of SD cards.
 const FIRST_SECTOR: u64 = 8192;
-/// What is skipped when a sparse file is written.
+/// The granularity of holes in a sparse file.
 const HOLE: usize = 64 << 10;
 
 const FAT32: u8 = 0x0c;
@@ -28,13 +27,13 @@ const LINUX: u8 = 0x83;
 /// The content of the four partitions.
 #[derive(Debug)]
 pub(crate) struct Card {
-    /// What owners edit.
+    /// The settings partition.
     pub(crate) boot: Vec<u8>,
-    /// The slot that a new card starts.
+    /// The slot that a new card boots.
     pub(crate) slot_a: Vec<u8>,
     /// The slot that the first update goes to.
     pub(crate) slot_b: Vec<u8>,
-    /// An empty file system, grown by the board.
+    /// An empty file system, which the node grows at boot.
     pub(crate) data: Vec<u8>,
 }
 
@@ -75,7 +74,7 @@ impl Card {
         self.laid_out().1 * SECTOR as u64
     }
 
-    /// Writes the whole image, one byte after the other.
+    /// Writes the whole image sequentially.
     pub(crate) fn write(&self, to: &mut impl Write, progress: &Progress) -> Result<()> {
         let (parts, end) = self.laid_out();
         to.write_all(&table(&parts)?)?;
@@ -121,7 +120,7 @@ fn zeros(to: &mut impl Write, count: u64) -> Result<()> {
 
 /// The first sector: an MBR.
 fn table(parts: &[Partition<'_>]) -> Result<[u8; SECTOR]> {
-    /// Where a partition is by cylinder, head and sector: nowhere that can be said so.
+    /// The CHS placeholder for addresses that only LBA can express.
     const BEYOND: [u8; 3] = [0xfe, 0xff, 0xff];
     let mut sector = [0; SECTOR];
     sector[440..444].copy_from_slice(&DISK_ID.to_le_bytes());
@@ -153,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_follow_each_other_and_the_table_says_where() {
+    fn partitions_are_consecutive_and_match_the_table() {
         let mut bytes = Vec::new();
         card().write(&mut bytes, &Progress::silent()).unwrap();
         assert_eq!(bytes.len() as u64, card().size());

@@ -1,5 +1,5 @@
-//! An initramfs: a `cpio` archive of the kind `newc`, which the kernel unpacks into its first root
-//! file system. Entries are sorted and carry one fixed time, so the same content is the same bytes.
+//! Writes an initramfs as a `newc` cpio archive. Entries are sorted and have a fixed time, so the
+//! output is reproducible.
 
 use std::{collections::BTreeMap, io::Write};
 
@@ -34,7 +34,7 @@ impl Archive {
         self.insert(path, LINK, (0, 0), target.into());
     }
 
-    /// Adds an empty folder.
+    /// Adds an empty directory.
     pub(crate) fn folder(&mut self, path: &str) {
         self.insert(path, FOLDER, (0, 0), Vec::new());
     }
@@ -44,7 +44,7 @@ impl Archive {
         self.insert(path, CHARACTER_DEVICE, (major, minor), Vec::new());
     }
 
-    /// Adds an entry, and the folders above it: the kernel makes none by itself.
+    /// Adds an entry and its parent directories, which the kernel does not create.
     fn insert(&mut self, path: &str, mode: u32, device: (u32, u32), content: Vec<u8>) {
         for (end, _) in path.match_indices('/') {
             let above = Entry { mode: FOLDER, device: (0, 0), content: Vec::new() };
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folders_come_before_what_is_in_them() {
+    fn directories_precede_their_content() {
         let mut archive = Archive::default();
         archive.file("sbin/tool", 0o755, *b"abc");
         archive.device("dev/console", 5, 1);
@@ -94,7 +94,7 @@ mod tests {
         assert!(at("dev\0") < at("dev/console\0"));
         assert!(at("sbin\0") < at("sbin/tool\0"));
         assert!(at("sbin/tool\0") < at("TRAILER!!!\0"));
-        // Mode, owner, links, time, size, device, its own device, length of the name.
+        // Mode, owner, link count, time, size, device, rdev and name length.
         assert!(text.contains(
             "00002180000000000000000000000001000000000000000000000000000000000000000500000001"
         ));

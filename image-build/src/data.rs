@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use crate::{card::MEBIBYTE, tools};
 
 const SIZE: usize = 64 * MEBIBYTE;
-/// 1 January 2026: when every card was made.
+/// The fixed creation time: 1 January 2026.
 const MADE_AT: &str = "1767225600";
 const OPTIONS: &[&str] = &[
     "-q",
@@ -32,7 +32,7 @@ const OPTIONS: &[&str] = &[
     "hash_seed=b4a4b1e0-0000-4000-8000-000000000005,root_owner=0:0,resize=67108864,lazy_itable_init=1,quotatype=prjquota",
 ];
 
-/// In place of this machine's `/etc/mke2fs.conf`, so that every machine makes the same.
+/// Replaces the host's `/etc/mke2fs.conf`, for reproducibility.
 const CONFIGURATION: &str = "\
 [defaults]
     base_features = sparse_super,large_file,filetype,resize_inode,dir_index,ext_attr
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_the_same_bytes_every_time() {
+    fn the_file_system_is_reproducible() {
         let first = empty().unwrap();
         std::thread::sleep(std::time::Duration::from_millis(1100));
         assert!(first == empty().unwrap());

@@ -1,10 +1,10 @@
-//! What is inside a Debian package: an `ar` archive whose member `data.tar.*` holds the files.
+//! Reads Debian packages: `ar` archives whose member `data.tar.*` holds the files.
 
 use std::{collections::BTreeMap, fs, io::Read, path::Path};
 
 use anyhow::{Context, Result, bail};
 
-/// How many links may lead to a file.
+/// The maximum number of links to follow.
 const LINKS_MAX: usize = 8;
 
 /// The files of some packages, by their path from the root without a leading slash.
@@ -71,7 +71,7 @@ impl Tree {
         self.entries.insert(path, Entry::File(content));
     }
 
-    /// The content of the file at `path`, through links.
+    /// The content of the file at `path`, following links.
     pub(crate) fn file(&self, path: &str) -> Option<&[u8]> {
         let mut path = path.to_owned();
         for _ in 0..LINKS_MAX {
@@ -83,7 +83,7 @@ impl Tree {
         None
     }
 
-    /// Where the first link in `path` leads: a folder may be one, too.
+    /// Resolves the first link in `path`, which may be a directory component.
     fn follow(&self, path: &str) -> Option<String> {
         let ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
         ends.into_iter().find_map(|end| match self.entries.get(&path[..end])? {
@@ -92,7 +92,7 @@ impl Tree {
         })
     }
 
-    /// As [`Tree::file`]; says what is missing.
+    /// Like [`Tree::file`], but fails with the missing path.
     pub(crate) fn expect(&self, path: &str) -> Result<&[u8]> {
         self.file(path).with_context(|| format!("no locked package has /{path}"))
     }
@@ -109,7 +109,7 @@ fn plain(path: &str) -> String {
     path.trim_start_matches("./").trim_start_matches('/').trim_end_matches('/').to_owned()
 }
 
-/// Where a link at `path` to `target` leads.
+/// Resolves the `target` of a link at `path`.
 fn beside(path: &str, target: &str) -> String {
     if target.starts_with('/') {
         return plain(target);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_package_is_refused() {
+    fn an_invalid_package_is_rejected() {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(file.path(), "<html>").unwrap();
         assert!(Tree::default().unpack(file.path()).is_err());

@@ -1,5 +1,5 @@
-//! A FAT32 file system that is written once, whole: files lie one after the other, every time is the
-//! same, and the same content is the same bytes. Folders may hold files, no folders.
+//! A write-once FAT32 builder. Files are contiguous and timestamps fixed, so the output is
+//! reproducible. Nested directories are not supported.
 
 mod names;
 
@@ -17,9 +17,9 @@ const TABLES: usize = 2;
 const CLUSTERS_MIN: usize = 65_525;
 const END_OF_CHAIN: u32 = 0x0fff_ffff;
 const FREE: u32 = 0;
-/// The first cluster that may hold something.
+/// The first data cluster.
 const FIRST_CLUSTER: u32 = 2;
-/// 1 January 2026, as FAT counts days.
+/// 1 January 2026 as a FAT date.
 const DATE: u16 = (46 << 9) | (1 << 5) | 1;
 
 const FOLDER: u8 = 0x10;
@@ -35,7 +35,7 @@ pub(crate) struct Volume {
     files: BTreeMap<String, Vec<u8>>,
 }
 
-/// Where things are, in sectors and clusters.
+/// The volume's layout, in sectors and clusters.
 struct Geometry {
     sectors: usize,
     cluster_sectors: usize,
@@ -45,7 +45,7 @@ struct Geometry {
 }
 
 impl Volume {
-    /// An empty one of `mebibytes`. `id` is its serial number.
+    /// Creates an empty volume. `id` is its serial number.
     pub(crate) fn new(label: &str, id: u32, mebibytes: usize) -> Self {
         Self { label: label.to_owned(), id, size: mebibytes * MEBIBYTE, files: BTreeMap::new() }
     }
@@ -60,7 +60,7 @@ impl Volume {
         self.files.iter().map(|(path, content)| (path.as_str(), content.len()))
     }
 
-    /// The same files in a file system of another name.
+    /// A copy with another label and serial number.
     pub(crate) fn renamed(&self, label: &str, id: u32) -> Self {
         Self { label: label.to_owned(), id, size: self.size, files: self.files.clone() }
     }
@@ -82,10 +82,10 @@ impl Geometry {
     fn of(size: usize) -> Result<Self> {
         let sectors = size / SECTOR;
         for cluster_sectors in [8, 4, 2, 1] {
-            // Two entries of each table stand for no cluster.
+            // The first two entries of each FAT are reserved.
             let table_sectors =
                 ((sectors / cluster_sectors + 2) * 4).div_ceil(SECTOR).next_multiple_of(4);
-            // Clusters begin on a multiple of 4 KiB, the page of a card.
+            // Align clusters to 4 KiB, the page size of an SD card.
             let reserved =
                 (RESERVED + TABLES * table_sectors).next_multiple_of(8) - TABLES * table_sectors;
             let clusters = (sectors - reserved - TABLES * table_sectors) / cluster_sectors;
@@ -112,7 +112,7 @@ struct Writer<'a> {
     geometry: Geometry,
     image: Vec<u8>,
     table: Vec<u32>,
-    /// Clusters that stay free between the root folder and all that is in it.
+    /// The number of free clusters between the root directory and its content.
     gap: usize,
 }
 
@@ -128,7 +128,7 @@ impl<'a> Writer<'a> {
         self.finish(root_cluster)
     }
 
-    /// Writes all files and folders; returns the root's first cluster.
+    /// Writes all files and directories; returns the root's first cluster.
     fn fill(&mut self) -> Result<u32> {
         let mut folders: BTreeMap<&str, Vec<(&str, &[u8])>> = BTreeMap::new();
         folders.insert("", Vec::new());
@@ -138,7 +138,7 @@ impl<'a> Writer<'a> {
         }
         let in_root = folders.remove("").unwrap_or_default();
 
-        // The root's chain is first; how long it is follows from the names in it.
+        // The root directory is allocated first, and its size depends on the names in it.
         let mut root = Vec::new();
         root.extend(entry(names::label(&self.volume.label), LABEL, 0, 0)?);
         let mut numbers = names::Numbers::default();
@@ -172,7 +172,7 @@ impl<'a> Writer<'a> {
         self.geometry.clusters + FIRST_CLUSTER as usize - self.table.len() + self.gap
     }
 
-    /// Writes a folder and what is in it; returns its first cluster.
+    /// Writes a directory and its files; returns its first cluster.
     fn folder(&mut self, name: &str, files: &[(&str, &[u8])]) -> Result<u32> {
         let mut numbers = names::Numbers::default();
         let mut named = Vec::new();
@@ -262,13 +262,13 @@ impl<'a> Writer<'a> {
         put(14, &u16::try_from(geometry.reserved)?.to_le_bytes());
         put(16, &[u8::try_from(TABLES)?]);
         put(21, &[0xf8]); // a fixed disk
-        put(24, &63_u16.to_le_bytes()); // sectors of a track, heads: nobody asks
+        put(24, &63_u16.to_le_bytes()); // sectors per track and heads (unused)
         put(26, &255_u16.to_le_bytes());
         put(32, &u32::try_from(geometry.sectors)?.to_le_bytes());
         put(36, &u32::try_from(geometry.table_sectors)?.to_le_bytes());
         put(44, &root_cluster.to_le_bytes());
-        put(48, &1_u16.to_le_bytes()); // where the count of free clusters is
-        put(50, &6_u16.to_le_bytes()); // where the copy of this sector is
+        put(48, &1_u16.to_le_bytes()); // the FSInfo sector
+        put(50, &6_u16.to_le_bytes()); // the backup boot sector
         put(64, &[0x80, 0, 0x29]);
         put(67, &self.volume.id.to_le_bytes());
         put(71, &names::label(&self.volume.label));
@@ -278,7 +278,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// An entry of a folder.
+/// A directory entry.
 fn entry(name: [u8; 11], kind: u8, cluster: u32, size: usize) -> Result<[u8; ENTRY_BYTES]> {
     let mut entry = [0; ENTRY_BYTES];
     let [low, high, higher, highest] = cluster.to_le_bytes();

@@ -1,5 +1,5 @@
-//! The firmware binary: static, so that it is the whole user space of a board, and so that the
-//! built-in `whoami` image can be made of it alone.
+//! Builds the firmware binary. It is static, so that it can be an appliance's whole user space and
+//! the only file of the built-in `whoami` image.
 
 use std::{
     fs,
@@ -12,24 +12,24 @@ use jiff::Timestamp;
 
 use crate::tools;
 
-/// The variable by which whoever builds states the build's time (reproducible-builds.org). The
-/// firmware's clock never starts before it.
+/// The standard variable for the build time (reproducible-builds.org). The firmware's clock never
+/// starts before it.
 const BUILD_TIME: &str = "SOURCE_DATE_EPOCH";
-/// Ours for the same, if nobody does: the other one is read by dependencies too, which every commit
-/// would have built anew.
+/// The fallback build time. Dependencies read `SOURCE_DATE_EPOCH`, so setting that would rebuild
+/// them after every commit.
 const COMMIT_TIME: &str = "BRAMBLE_COMMIT_TIME";
 
-/// Where a program that was built with the feature `manual` writes it.
+/// The variable that sets the output directory of the `manual` feature.
 const MANUAL: &str = "BRAMBLE_MANUAL";
 
-/// The whole program, with the command line.
+/// The full program, with the CLI.
 pub(crate) const WHOLE: &str = "bramble";
-/// What a card carries: the firmware alone.
+/// The appliance's program, without the CLI.
 pub(crate) const CARD: &str = "bramble-init";
 /// The subdirectory of the build directory for release binaries without symbols.
 const STRIPPED: &str = "stripped";
 
-/// What makes a binary static that is not linked with musl.
+/// Links glibc targets statically.
 const STATIC: &str =
     "target.'cfg(target_env = \"gnu\")'.rustflags=['-Ctarget-feature=+crt-static']";
 
@@ -51,8 +51,8 @@ pub(crate) fn build_all(program: &str, archs: &[String], profile: &str) -> Resul
     targets.iter().map(|target| binary(program, target, profile)).collect()
 }
 
-/// What it is built for: musl if that target is installed or rustup can install it; else, on this
-/// machine's own architecture, a static glibc, which every Debian with a C compiler has.
+/// The target triple: musl if it is installed or rustup can add it. Otherwise, for the host's
+/// architecture, static glibc, which every Debian with a C compiler has.
 fn target(arch: &str) -> Result<String> {
     let musl = format!("{arch}-unknown-linux-musl");
     if has_target(&musl) || add_target(&musl) {
@@ -80,7 +80,7 @@ fn cargo_build(program: &str, targets: &[&str], profile: &str) -> Result<()> {
     Ok(())
 }
 
-/// Cargo, about to do something with a program.
+/// Prepares a cargo command for a program.
 fn cargo(verb: &str, program: &str, targets: &[&str], profile: &str) -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args([verb, "--package", "bramble", "--bin", program, "--profile", profile]);
@@ -101,7 +101,7 @@ fn cargo(verb: &str, program: &str, targets: &[&str], profile: &str) -> Command 
         let time = if profile == "release" { time } else { time - time % (24 * 3_600) };
         cargo.env(COMMIT_TIME, time.to_string());
     }
-    // `cargo run` has set these for us. `ring` is built anew when they change, and all that uses it.
+    // `cargo run` sets these. A change would rebuild `ring` and everything that depends on it.
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for name in names.filter(|it| it.starts_with("CARGO_PKG_") || it.starts_with("CARGO_MANIFEST_"))
     {
@@ -110,8 +110,7 @@ fn cargo(verb: &str, program: &str, targets: &[&str], profile: &str) -> Command 
     cargo
 }
 
-/// Dependencies name their files without the folder that cargo keeps them in: it differs from one builder to the
-/// next, and is 0.1 MB.
+/// Strips cargo's registry directory from source paths: it varies between hosts and adds 0.1 MB.
 fn short_paths() -> Vec<String> {
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let home = home.or_else(|| Some(std::env::home_dir()?.join(".cargo")));
@@ -151,9 +150,9 @@ pub(crate) fn symbols(binary: &Path) -> Option<PathBuf> {
     Some(directory.with_file_name(binary.file_name()?))
 }
 
-/// Writes the program's manual pages, and what completes its words in shells, into a folder.
+/// Writes the man pages and shell completions to a directory.
 pub(crate) fn write_manual(folder: &Path) -> Result<()> {
-    // It runs once, so it is built the quick way.
+    // It runs only once, so use the profile that builds fastest.
     let mut cargo = cargo("run", WHOLE, &[&target(std::env::consts::ARCH)?], "quick");
     cargo.args(["--features", "manual"]).env(MANUAL, folder);
     let status = cargo.status().context("cannot start cargo")?;
@@ -163,7 +162,7 @@ pub(crate) fn write_manual(folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The time that a release says it is from: that of its source, or the present for a source without one.
+/// The release's timestamp: the source's, or else the current time.
 pub(crate) fn source_time() -> Result<Timestamp> {
     let stated = std::env::var(BUILD_TIME).ok().or_else(|| Some(commit_time()?.to_string()));
     let Some(seconds) = stated else { return Ok(Timestamp::now()) };
@@ -171,8 +170,7 @@ pub(crate) fn source_time() -> Result<Timestamp> {
     seconds.with_context(|| format!("invalid {BUILD_TIME}: expected seconds since the Unix epoch"))
 }
 
-/// When the source was committed, in seconds since 1970: the same for everybody who builds it.
-/// `None` for a source without its history.
+/// The commit's Unix time, which is reproducible; `None` outside a Git checkout.
 fn commit_time() -> Option<u64> {
     let mut git = Command::new("git");
     git.args(["log", "-1", "--format=%ct"]).current_dir(crate::root()).stderr(Stdio::null());
@@ -180,7 +178,7 @@ fn commit_time() -> Option<u64> {
     String::from_utf8(printed.stdout).ok()?.trim().parse().ok()
 }
 
-/// Where cargo puts what it builds.
+/// Cargo's target directory.
 pub(crate) fn target_folder() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR")
         .map_or_else(|| crate::root().join("target"), |folder| crate::root().join(folder))

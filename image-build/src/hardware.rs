@@ -1,4 +1,4 @@
-//! What boards are made of: the files of `hardware/`, which the firmware reads too.
+//! The board profiles in `hardware/`, which the firmware also reads.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -10,11 +10,11 @@ use serde::Deserialize;
 #[serde(deny_unknown_fields)]
 #[expect(dead_code, reason = "every key is named, so that a misspelt one is refused")]
 pub(crate) struct Board {
-    /// What people call it.
+    /// The display name.
     pub(crate) name: String,
     /// Device trees, without `.dtb`.
     pub(crate) dtb: Vec<String>,
-    /// Kernel modules for what is on the board.
+    /// The kernel modules for on-board devices.
     pub(crate) modules: Vec<String>,
     /// Files below `/lib/firmware`.
     pub(crate) firmware: Vec<String>,
@@ -33,16 +33,16 @@ pub(crate) struct Board {
     verified: BTreeMap<String, String>,
 }
 
-/// Modules, firmware and programs by what they are for, whatever the board.
+/// The modules, firmware and programs of one board-independent feature.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[expect(dead_code, reason = "every key is named, so that a misspelt one is refused")]
 pub(crate) struct Feature {
     why: String,
-    /// Loaded by process 1.
+    /// Modules that PID 1 loads at boot.
     #[serde(default)]
     pub(crate) boot: Vec<String>,
-    /// There to be asked for.
+    /// Modules that are loaded on demand.
     #[serde(default)]
     pub(crate) modules: Vec<String>,
     /// Files below `/lib/firmware`.
@@ -54,13 +54,13 @@ pub(crate) struct Feature {
     /// The locked packages that have its firmware, programs and libraries.
     #[serde(default)]
     pub(crate) packages: Vec<String>,
-    /// The images that carry it; all, if none is named.
+    /// The images that include it; empty means all.
     #[serde(default)]
     only: Vec<String>,
 }
 
 impl Feature {
-    /// Whether the image called `image` carries it.
+    /// Whether `image` includes it.
     pub(crate) fn is_for(&self, image: &str) -> bool {
         self.only.is_empty() || self.only.iter().any(|only| only == image)
     }
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn every_board_is_described() {
         let boards = boards(&folder(), "").map(|boards| boards.into_keys().collect::<Vec<_>>());
-        // `features.toml` is no board: its keys are refused.
+        // `features.toml` does not parse as a board profile.
         assert!(boards.is_err());
         let pis = super::boards(&folder(), "raspberry-pi-").unwrap();
         assert_eq!(pis.len(), 8);

@@ -1,4 +1,4 @@
-//! From an order to the image of a card.
+//! Builds an SD card image.
 
 mod dtc;
 mod kernel_module;
@@ -22,19 +22,19 @@ use crate::{
     packages::{Lock, Locked},
 };
 
-/// The names and serial numbers of a card's file systems.
+/// The volume labels and serial numbers of the slots.
 const LABEL_A: (&str, u32) = ("BRAMBLE-A", 0xb4a4_b1e1);
 const LABEL_B: (&str, u32) = ("BRAMBLE-B", 0xb4a4_b1e2);
 /// An update may go to either slot, so its image names neither.
 const LABEL_UPDATE: (&str, u32) = ("BRAMBLE-OS", 0xb4a4_b1e3);
 
-/// A line of the table of what an image holds.
+/// A row of the image's size summary.
 struct Line {
     what: String,
     bytes: usize,
 }
 
-/// Builds what `order` asks for and prints what is in it.
+/// Builds the requested images and prints a summary.
 pub(crate) fn build(order: &Order) -> Result<()> {
     let kind = order.board;
     order.files().try_for_each(output::probe)?;
@@ -94,8 +94,8 @@ pub(crate) fn build(order: &Order) -> Result<()> {
     if let Some(path) = &order.out {
         let card = Card {
             boot: start::volume(kind, &tree)?.bytes()?,
-            // Near to the second slot, which holds the same: an image is half as large if whoever
-            // unpacks it still remembers the one when the other comes.
+            // Place the files close to their copies in slot B, within zstd's window, which halves
+            // the compressed size.
             slot_a: slot.bytes_at_end()?,
             slot_b: slot.renamed(LABEL_B.0, LABEL_B.1).bytes()?,
             data,
@@ -193,7 +193,7 @@ fn trust(order: &Order) -> Result<Vec<(String, Vec<u8>)>> {
     order.trust.iter().map(read).collect()
 }
 
-/// Compressed, with no time and no name in it.
+/// Compresses reproducibly, without a timestamp or file name.
 pub(crate) fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
     let mut encoder = GzBuilder::new().mtime(0).write(Vec::new(), Compression::best());
     encoder.write_all(bytes)?;
@@ -207,7 +207,7 @@ fn print(lines: &[Line]) {
     }
 }
 
-/// As people read sizes.
+/// Formats a size for display.
 pub(crate) fn size(bytes: u64) -> String {
     const STEP: u64 = 1000;
     if bytes < STEP {
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn compressed_bytes_depend_on_nothing_else() {
+    fn compression_is_reproducible() {
         let first = gzip(b"the same").unwrap();
         assert_eq!(first, gzip(b"the same").unwrap());
         assert_eq!(first[4..8], [0; 4], "no time");

@@ -1,5 +1,5 @@
-//! The first and only root file system of a board: the firmware as `/init`, the kernel modules it
-//! may need, firmware for radios, Debian programs, and what repairs and replaces the data partition.
+//! The appliance's root file system: the firmware as `/init`, kernel modules, radio firmware,
+//! Debian programs, and the repair tool and template for the data partition.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::{
     programs::Programs,
 };
 
-/// What is put into it.
+/// The inputs of an initramfs.
 #[derive(Debug)]
 pub(crate) struct Ingredients<'a> {
     pub(crate) kind: Kind,
@@ -27,7 +27,7 @@ pub(crate) struct Ingredients<'a> {
     pub(crate) version: &'a str,
     /// An empty data partition, compressed.
     pub(crate) data: &'a [u8],
-    /// Public keys that updates are accepted from, by file name.
+    /// The public keys trusted for updates, by file name.
     pub(crate) trust: &'a [(String, Vec<u8>)],
     /// Packages whose files are in it.
     pub(crate) licences: &'a [String],
@@ -57,7 +57,7 @@ pub(crate) fn build(from: &Ingredients<'_>) -> Result<(Vec<u8>, Summary)> {
     archive.file("sbin/e2fsck", 0o755, from.packages.expect("usr/sbin/e2fsck.static")?);
     archive.file("etc/bramble/data.ext4.gz", 0o644, from.data);
     archive.file("etc/bramble/version", 0o644, format!("{}\n", from.version));
-    // Boards keep UTC. People's files mount these into containers.
+    // Appliances use UTC. Users often bind-mount these files into containers.
     archive.file("etc/localtime", 0o644, utc());
     archive.file("etc/timezone", 0o644, "Etc/UTC\n");
     for (name, key) in from.trust {
@@ -76,9 +76,9 @@ pub(crate) fn build(from: &Ingredients<'_>) -> Result<(Vec<u8>, Summary)> {
     Ok((archive.bytes()?, summary))
 }
 
-/// UTC as a time zone's file (RFC 8536): one type of local time, and no change of it ever.
+/// A TZif file for UTC (RFC 8536): one local time type and no transitions.
 fn utc() -> Vec<u8> {
-    // Twice the same: times had 32 bits in the first version.
+    // The block appears twice: for version 1, with 32-bit times, and for version 2.
     let mut part = b"TZif2".to_vec();
     part.extend([0; 15]);
     let counts: [u32; 6] = [0, 0, 0, 0, 1, 4];
@@ -121,8 +121,8 @@ fn add_firmware(
     let of_features = from.features.iter().flat_map(|feature| &feature.firmware);
     let names: BTreeSet<&String> = of_boards.chain(of_features).collect();
     for name in names {
-        // Debian's own regulatory database is signed by a key that only its kernel's builder has
-        // turned on; the one signed upstream is known to every kernel.
+        // Use the upstream regulatory database, which every kernel trusts. Debian's is signed with
+        // a key that must be enabled when the kernel is built.
         let in_package = match name.as_str() {
             "regulatory.db" | "regulatory.db.p7s" => format!("{name}-upstream"),
             name => name.to_owned(),

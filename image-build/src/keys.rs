@@ -1,7 +1,7 @@
-//! The keys that updates are signed with: `cargo update-keys`.
+//! Update signing keys: `cargo update-keys`.
 //!
-//! Two pairs: the current one signs every update; the recovery one is kept where nobody can reach it
-//! until the current one is lost or stolen. Boards trust both.
+//! The current key signs every update. The recovery key stays offline until the current one is lost
+//! or stolen. Nodes trust both.
 
 use std::{
     fs::{self, OpenOptions},
@@ -14,7 +14,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use minisign::{KeyPair, SecretKey, SecretKeyBox};
 
-/// The pairs, by the names of their files.
+/// The file stems of the key pairs.
 const NAMES: [&str; 2] = ["current", "recovery"];
 
 /// Generate signing keys for OS updates
@@ -26,7 +26,7 @@ pub(crate) struct UpdateKeys {
 }
 
 impl UpdateKeys {
-    /// Makes what is not there yet.
+    /// Generates the missing key pairs.
     pub(crate) fn run(&self) -> Result<()> {
         fs::create_dir_all(&self.out)
             .with_context(|| format!("cannot create {}", self.out.display()))?;
@@ -71,7 +71,7 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<()> {
     write().with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// A signature as a file of minisign's holds it. `comment` is signed too.
+/// Creates a signature in minisign's file format. `comment` is signed too.
 pub(crate) fn sign(key: &SecretKey, bytes: &[u8], comment: &str) -> io::Result<String> {
     let comment = Some(comment);
     let signed = minisign::sign(None, key, Cursor::new(bytes), comment, comment);

@@ -33,7 +33,7 @@ impl Kind {
         }
     }
 
-    /// What the names of its boards in `hardware/` begin with.
+    /// The file name prefix of its profiles in `hardware/`.
     pub(crate) fn boards(self) -> &'static str {
         match self {
             Self::Rpi => "raspberry-pi-",
@@ -42,8 +42,8 @@ impl Kind {
         }
     }
 
-    /// `cmdline.txt`: one line. The kernel tests its own ciphers at each start unless told not to;
-    /// counted by instructions that is more than half of a boot.
+    /// The single line of `cmdline.txt`. It disables the kernel's crypto self-tests, which account
+    /// for more than half of a boot's instructions.
     pub(crate) fn command_line(self) -> &'static str {
         match self {
             Self::Rpi => concat!(

@@ -1,15 +1,15 @@
-//! Builds the firmware: one static binary. Cards that carry it are made here too.
+//! Builds the static firmware binary and SD card images.
 //!
-//! - `cargo firmware` builds the binary for this machine and says where it is.
-//! - `cargo image --board rpi --out bramble.img.zst` makes the image of a card.
-//! - `cargo image lock` renews the list of Debian packages that images are made of.
-//! - `cargo update-keys` makes the keys of updates, `cargo update-file` an update.
-//! - `cargo release` makes everything that people download.
+//! - `cargo firmware` builds the binary for this host and prints its path.
+//! - `cargo image --board rpi --out bramble.img.zst` builds an SD card image.
+//! - `cargo image lock` updates the list of Debian packages in images.
+//! - `cargo update-keys` generates signing keys, and `cargo update-file` creates an OS update.
+//! - `cargo release` builds all release artifacts.
 //!
-//! An image is made without root and without devices: every file system is written as bytes, and
-//! the same inputs are the same bytes. In the order of the work: [`packages`] are fetched and
-//! unpacked ([`deb`]); [`modules`] are chosen by what [`hardware`] says; they go with the firmware
-//! into an [`initramfs`] ([`cpio`]), that into a slot ([`fat`]), and that twice onto a [`card`].
+//! Images are reproducible and need neither root nor loop devices. First, [`packages`] are fetched
+//! and unpacked ([`deb`]), and [`modules`] are selected by the [`hardware`] profiles. They go with
+//! the firmware into an [`initramfs`] ([`cpio`]), which goes into a slot ([`fat`]), which is
+//! written twice to a [`card`].
 
 #![forbid(unsafe_code)]
 
@@ -44,7 +44,7 @@ use crate::kind::Kind;
 
 /// Build Bramble's firmware and SD card images
 #[derive(Debug, Parser)]
-// Its verbs are aliases of cargo's: `.cargo/config.toml`.
+// The subcommands are cargo aliases, defined in `.cargo/config.toml`.
 #[command(bin_name = "cargo")]
 struct CommandLine {
     #[command(subcommand)]
@@ -139,7 +139,7 @@ struct Order {
 }
 
 impl Order {
-    /// What is to be written.
+    /// The output files.
     fn files(&self) -> impl Iterator<Item = &Path> {
         [&self.out, &self.slot].into_iter().flatten().map(PathBuf::as_path)
     }
@@ -203,7 +203,7 @@ fn image(arguments: ImageArguments) -> Result<()> {
     }
 }
 
-/// By the owner of this process's folder in `/proc`, so that nothing unsafe is needed.
+/// Checks the owner of `/proc/self`, which needs no unsafe code.
 fn is_root() -> Result<bool> {
     use std::os::unix::fs::MetadataExt;
     Ok(std::fs::metadata("/proc/self")?.uid() == 0)

@@ -1,7 +1,7 @@
-//! Kernel modules: which of them are needed, and the indexes by which they are found on the board.
+//! Selects kernel modules and generates their indexes.
 //!
-//! A module says itself what it needs: its section `.modinfo` holds `depends=`, `softdep=` and
-//! `alias=`. The indexes are those that `depmod` would write for the modules that were chosen.
+//! Each module's `.modinfo` section has its `depends=`, `softdep=` and `alias=` fields. The indexes
+//! are those that `depmod` would write for the selected modules.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,12 +21,12 @@ pub(crate) struct Modules<'a> {
     tree: &'a Tree,
     /// As `uname -r` prints it.
     pub(crate) release: String,
-    /// Paths below the release's folder, by name.
+    /// Paths relative to the release's directory, by name.
     paths: BTreeMap<String, String>,
     builtin: BTreeSet<String>,
 }
 
-/// Modules that were chosen, with all that they need.
+/// The selected modules and their dependencies.
 #[derive(Debug, Default)]
 pub(crate) struct Selection {
     chosen: BTreeMap<String, Module>,
@@ -41,7 +41,7 @@ struct Module {
 }
 
 impl<'a> Modules<'a> {
-    /// Those of the one kernel in `tree`.
+    /// Indexes the modules of the only kernel in `tree`.
     pub(crate) fn new(tree: &'a Tree) -> Result<Self> {
         let release = tree
             .below("usr/lib/modules/")
@@ -84,7 +84,7 @@ impl<'a> Modules<'a> {
         Ok(names.map(|name| name.trim_end_matches("C*").to_owned()).collect())
     }
 
-    /// Chooses `names` and what they need. A name that is neither module nor built in is a mistake.
+    /// Selects `names` and their dependencies. Fails if a name is neither a module nor built in.
     pub(crate) fn select<'n>(&self, names: impl Iterator<Item = &'n str>) -> Result<Selection> {
         let mut selection = Selection::default();
         let mut open: Vec<String> = Vec::new();
@@ -108,7 +108,7 @@ impl<'a> Modules<'a> {
         Ok(selection)
     }
 
-    /// Reads what a module says of itself; `None` if it is no module.
+    /// Reads a module's `.modinfo`; `None` if there is no such module.
     fn read(&self, name: &str) -> Result<Option<Module>> {
         let Some(path) = self.paths.get(name) else { return Ok(None) };
         let mut elf = Vec::new();
@@ -151,12 +151,12 @@ impl Module {
 }
 
 impl Selection {
-    /// Paths of the modules, below the release's folder.
+    /// The modules' paths, relative to the release's directory.
     pub(crate) fn paths(&self) -> impl Iterator<Item = &str> {
         self.chosen.values().map(|module| module.path.as_str())
     }
 
-    /// `modules.dep`: what each needs, what is loaded first last.
+    /// `modules.dep`: each module's dependencies, in reverse load order.
     pub(crate) fn dependencies(&self) -> String {
         let mut text = String::new();
         for (name, module) in &self.chosen {
@@ -173,7 +173,7 @@ impl Selection {
         text
     }
 
-    /// Appends to `order` what `name` needs, then itself.
+    /// Appends the dependencies of `name` to `order`, and then the module itself.
     fn visit<'a>(&'a self, name: &str, order: &mut Vec<&'a str>) {
         let Some(module) = self.chosen.get(name) else { return };
         if order.contains(&module.path.as_str()) {
@@ -185,12 +185,12 @@ impl Selection {
         order.push(&module.path);
     }
 
-    /// `modules.alias`: patterns of devices and requests, and who answers them.
+    /// `modules.alias`: maps modalias patterns to modules.
     pub(crate) fn aliases(&self) -> String {
         self.lines("alias", |module| &module.aliases, |name, alias| format!("{alias} {name}"))
     }
 
-    /// `modules.softdep`: what is loaded with a module if it can be.
+    /// `modules.softdep`: optional dependencies.
     pub(crate) fn softdeps(&self) -> String {
         self.lines("softdep", |module| &module.softdeps, |name, soft| format!("{name} {soft}"))
     }
@@ -211,7 +211,7 @@ impl Selection {
     }
 }
 
-/// A module's name as the kernel has it: files may have `-` for `_`.
+/// The kernel's spelling of a module name, with `_` for `-`.
 fn plain(name: &str) -> String {
     name.replace('-', "_")
 }
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_needed_first_stands_last() {
+    fn dependencies_are_listed_in_reverse_load_order() {
         assert_eq!(
             selection().dependencies(),
             "kernel/a.ko.xz: kernel/b.ko.xz kernel/c.ko.xz\n\

@@ -1,4 +1,4 @@
-//! Files that the builder hands out, each with its sha256 beside it, and its signature.
+//! Writes output files with their checksums and signatures.
 
 use std::{
     fs::{self, File},
@@ -20,15 +20,15 @@ use crate::{
 
 /// Beyond this, compressing takes longer than it saves.
 const LEVEL: i32 = 15;
-/// For an image that nobody downloads.
+/// The zstd level for development images.
 const QUICK_LEVEL: i32 = 1;
-/// How large a compressed image may be: it is downloaded and written by people.
+/// The size limit of a compressed image, which users download and flash.
 const IMAGE_BYTES_MAX: u64 = 64_000_000;
 
-/// Whether `path` can be written, before the work that makes what goes there.
+/// Checks that `path` is writable before the build starts.
 ///
 /// # Errors
-/// Why not.
+/// If it is not.
 pub(crate) fn probe(path: &Path) -> Result<()> {
     let cannot = || format!("cannot write {}", path.display());
     if path.is_dir() {
@@ -38,15 +38,15 @@ pub(crate) fn probe(path: &Path) -> Result<()> {
     File::create(&partial).and_then(|_| fs::remove_file(&partial)).with_context(cannot)
 }
 
-/// Writes a card's image as it is, with holes.
+/// Writes an uncompressed, sparse image.
 pub(crate) fn raw(path: &Path, card: &Card) -> Result<()> {
     card.write_sparse(path)?;
     println!("{}: {}", path.display(), size(card.size()));
     Ok(())
 }
 
-/// Writes a card's image compressed, signed if there is a key to sign with. What people get must be as small as
-/// promised; with a firmware that was built quickly no image is.
+/// Writes a compressed image, and signs it if there is a key. The size limit applies only to the
+/// release profile, because the others cannot meet it.
 pub(crate) fn card(path: &Path, card: &Card, key: Option<&SecretKey>, profile: &str) -> Result<()> {
     replace(path, |file| {
         let progress = Progress::new("compressing", card.size());
@@ -65,7 +65,7 @@ pub(crate) fn card(path: &Path, card: &Card, key: Option<&SecretKey>, profile: &
     describe(path, key)
 }
 
-/// Refuses what is larger than promised.
+/// Enforces a size limit.
 fn limit(what: &str, bytes: u64, max: u64) -> Result<()> {
     if bytes > max {
         bail!("{what} is {}, over the limit of {}", size(bytes), size(max));
@@ -79,7 +79,7 @@ pub(crate) fn plain(path: &Path, bytes: &[u8], key: Option<&SecretKey>) -> Resul
     describe(path, key)
 }
 
-/// Writes beside `path` and renames, so that no half image is ever called by its name.
+/// Writes through a temporary file, so that `path` never holds a partial image.
 fn replace(path: &Path, write: impl FnOnce(&File) -> Result<()>) -> Result<()> {
     let partial = beside(path, ".partial");
     let written = || -> Result<()> {
@@ -90,8 +90,7 @@ fn replace(path: &Path, write: impl FnOnce(&File) -> Result<()>) -> Result<()> {
     written().with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Writes `path` with `.sha256` after it, as `sha256sum -c` reads it, and with `.minisig`, as
-/// `minisign -V` reads it, and prints what it wrote.
+/// Writes `.sha256` for `sha256sum -c` and `.minisig` for `minisign -V`, and prints a summary.
 fn describe(path: &Path, key: Option<&SecretKey>) -> Result<()> {
     let bytes = read(path)?;
     let sum = sha256(&bytes);
@@ -103,11 +102,11 @@ fn describe(path: &Path, key: Option<&SecretKey>) -> Result<()> {
     io::stdout().write_all(lines.as_bytes()).context("cannot write to standard output")
 }
 
-/// Writes the signature of a file beside it, if there is a key, and says where.
+/// Writes a detached signature if there is a key, and returns its path.
 pub(crate) fn sign(path: &Path, bytes: &[u8], key: Option<&SecretKey>) -> Result<Option<PathBuf>> {
     let signature = beside(path, ".minisig");
     let Some(key) = key else {
-        // One of another file would be worse than none.
+        // A stale signature is worse than none.
         if signature.exists() {
             fs::remove_file(&signature)
                 .with_context(|| format!("cannot remove {}", signature.display()))?;
@@ -151,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_cannot_be_written_is_refused_before_the_work() {
+    fn an_unwritable_path_is_rejected_early() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("card.img");
         probe(&path).unwrap();
@@ -163,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_flashes_cards_reads_an_image() {
+    fn flashing_tools_can_read_the_image() {
         let folder = tempfile::tempdir().unwrap();
         let (plain, out) = (folder.path().join("card.img"), folder.path().join("card.img.zst"));
         raw(&plain, &a_card()).unwrap();
@@ -172,7 +171,7 @@ mod tests {
         let file = BufReader::new(File::open(&out).unwrap());
         zstd_decoder(file, IMAGE_WINDOW_LOG).unwrap().read_to_end(&mut image).unwrap();
         assert!(image == fs::read(&plain).unwrap());
-        // As others do, who were told nothing of its window.
+        // Decode with the default window limit, as third-party tools do.
         image.clear();
         let mut decoder = zstd::Decoder::new(File::open(&out).unwrap()).unwrap();
         decoder.read_to_end(&mut image).unwrap();
@@ -180,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_lies_beside_the_image_and_goes_with_it() {
+    fn a_signature_is_written_and_a_stale_one_removed() {
         let folder = tempfile::tempdir().unwrap();
         let out = folder.path().join("slot.img");
         let pair = KeyPair::generate_unencrypted_keypair().unwrap();
@@ -200,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_that_is_larger_than_promised_is_refused() {
+    fn an_oversized_image_is_rejected() {
         limit("it", 64_000_000, IMAGE_BYTES_MAX).unwrap();
         let refused = limit("it", 64_100_000, IMAGE_BYTES_MAX).unwrap_err().to_string();
         assert_eq!(refused, "it is 64.1 MB, over the limit of 64.0 MB");

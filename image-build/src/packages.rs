@@ -33,7 +33,7 @@ pub(crate) struct Locked {
     /// Debian's name of it: `arm64`, `amd64`, `all`.
     pub(crate) architecture: String,
     pub(crate) suite: String,
-    /// Below the mirror.
+    /// The path relative to the mirror.
     pub(crate) path: String,
     pub(crate) sha256: String,
     pub(crate) size: u64,
@@ -148,7 +148,7 @@ fn snapshot_archive() -> Option<String> {
     (!url.is_empty()).then(|| url.trim_end_matches('/').to_owned())
 }
 
-/// Has apt fetch `url`: it knows this machine's proxy and authorities.
+/// Downloads `url` with apt, which knows the host's proxy and CAs.
 fn download(url: &str, to: &Path, locked: &Locked, progress: &Progress) -> Result<()> {
     let hash = format!("SHA256:{}", locked.sha256);
     let mut apt = Command::new("/usr/lib/apt/apt-helper")
@@ -175,7 +175,7 @@ fn download(url: &str, to: &Path, locked: &Locked, progress: &Progress) -> Resul
         if let Some(mut stderr) = apt.stderr.take() {
             std::io::Read::read_to_string(&mut stderr, &mut said)?;
         }
-        // The first names the address and the cause, the last says only that it failed.
+        // The first error has the URL and the cause; the last is generic.
         let line = said.lines().find(|line| line.starts_with("E:")).unwrap_or("apt-helper failed");
         bail!("{}", line.trim_start_matches("E: "));
     }
@@ -192,7 +192,7 @@ pub(crate) fn sha256(bytes: &[u8]) -> String {
     hex::encode(ring::digest::digest(&ring::digest::SHA256, bytes))
 }
 
-/// Where packages are kept.
+/// The package cache directory.
 fn cache() -> Result<PathBuf> {
     let folder = std::env::var_os("XDG_CACHE_HOME").filter(|set| !set.is_empty()).map_or_else(
         || crate::firmware::target_folder().join("packages"),
@@ -209,7 +209,7 @@ fn mirrors() -> Result<Vec<String>> {
     }
     let mut mirrors = mirrors_of_apt();
     if mirrors.is_empty() && crate::is_root()? {
-        // apt names none before it has fetched its lists once.
+        // apt lists no mirrors before its first update.
         let _ = Command::new("apt-get").args(["update", "-qq"]).status();
         mirrors = mirrors_of_apt();
     }

@@ -1,4 +1,4 @@
-//! Bars for what takes long, on a terminal; silence elsewhere.
+//! Progress bars, shown only on a terminal.
 
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -18,18 +18,18 @@ impl Progress {
         Self(bar)
     }
 
-    /// One that shows nothing.
+    /// A hidden bar.
     #[cfg(test)]
     pub(crate) fn silent() -> Self {
         Self(ProgressBar::hidden())
     }
 
-    /// That many bytes more are done.
+    /// Advances the bar.
     pub(crate) fn add(&self, bytes: usize) {
         self.0.inc(bytes as u64);
     }
 
-    /// That many bytes are done in all.
+    /// Sets the bar's position.
     pub(crate) fn set(&self, bytes: u64) {
         self.0.set_position(bytes);
     }

@@ -1,4 +1,4 @@
-//! Everything that people download: `cargo release` fills a folder with it.
+//! `cargo release`: builds all release artifacts into a directory.
 
 mod contents;
 mod imager;
@@ -53,7 +53,7 @@ pub(crate) struct Release {
 }
 
 impl Release {
-    /// Makes it all. What is in the folder under other names stays.
+    /// Builds all artifacts. Other files in the directory are kept.
     pub(crate) fn run(&self) -> Result<()> {
         let own = env!("CARGO_PKG_VERSION");
         anyhow::ensure!(
@@ -89,9 +89,9 @@ impl Release {
         self.sum(&out, names)
     }
 
-    /// The binaries as they are, and as Debian packages.
+    /// Builds the plain binaries and the Debian packages.
     fn binaries(&self, out: &Path, made_at: Timestamp) -> Result<Vec<String>> {
-        // Before the binaries: what writes it is called as one of them is.
+        // Generate the manual first, because its generator has the same file name as a binary.
         let manual = tempfile::tempdir().context("cannot create a directory")?;
         firmware::write_manual(manual.path())?;
         let binaries = firmware::build_all(WHOLE, &self.archs, &self.profile)?;
@@ -115,7 +115,7 @@ impl Release {
         Ok(names)
     }
 
-    /// A card's image, and the update that makes older cards the same.
+    /// Builds an SD card image and the matching OS update.
     fn card(&self, out: &Path, board: Kind) -> Result<Vec<String>> {
         let folder = tempfile::tempdir().context("cannot create a directory")?;
         let slot = folder.path().join("slot.img");

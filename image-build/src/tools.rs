@@ -7,8 +7,8 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// The path of `program`. Where it is missing, root gets Debian's `packages`, which blanks separate;
-/// others are told.
+/// The path of `program`. If it is missing, installs the space-separated Debian `packages` when
+/// running as root, and otherwise fails with instructions.
 pub(crate) fn find(program: &str, packages: &str) -> Result<PathBuf> {
     if let Some(path) = in_path(program) {
         return Ok(path);
@@ -43,7 +43,7 @@ pub(crate) fn run(command: &mut Command) -> Result<Vec<u8>> {
 
 fn in_path(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    // Where programs for administrators are, which the path of others leaves out.
+    // The `PATH` of an unprivileged user omits the sbin directories.
     let all = std::env::split_paths(&path).chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
     all.map(|folder| folder.join(program)).find(|path| Path::new(path).is_file())
 }

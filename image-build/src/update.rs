@@ -18,7 +18,7 @@ use semver::Version;
 
 use crate::{keys, kind::Kind, output};
 
-/// Bytes of a slot, at most: of the partition that it goes into.
+/// The size of a slot partition.
 const SLOT_BYTES_MAX: usize = 128 << 20;
 /// The boards that updates are for.
 const BOARDS: [&str; 3] = ["rpi", "qemu-arm64", "qemu-x86_64"];
@@ -59,7 +59,7 @@ impl UpdateFile {
         Ok(Self { slot, board: board.to_string(), version, counter: None, key, out })
     }
 
-    /// Makes it, and says what is in it.
+    /// Writes the update and prints a summary.
     pub(crate) fn run(self) -> Result<()> {
         let key = keys::read_secret(&self.key)?;
         let slot = slot_of(output::read(&self.slot)?)?;
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_board_that_trusts_the_key_reads_the_update() {
+    fn a_node_that_trusts_the_key_reads_the_update() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
         let pair = KeyPair::generate_unencrypted_keypair().unwrap();
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cards_first_slot_is_taken_and_rubbish_is_refused() {
+    fn a_cards_first_slot_is_extracted_and_invalid_input_rejected() {
         let mut card = vec![0; 5 << 20];
         for (entry, start, length) in [(446, 8192_u32, 8_u32), (462, 9000, 8)] {
             card[entry + 4] = 0x0c;

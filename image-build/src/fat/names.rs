@@ -1,19 +1,18 @@
-//! Names in a FAT folder: each has a short form of 8 and 3 letters, and entries with the long form
-//! before it where the short one does not say it all.
+//! FAT file names: an 8.3 short name, preceded by long-name entries where needed.
 
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 
-/// Letters that one entry of a long name holds.
+/// The characters per long-name entry.
 const LETTERS: usize = 13;
 const LONG: u8 = 0x0f;
 
-/// Short names that a folder has already.
+/// The short names in use in a directory.
 #[derive(Debug, Default)]
 pub(super) struct Numbers(BTreeSet<[u8; 11]>);
 
-/// The label of a volume, as entry and boot sector have it.
+/// A volume label, padded for the directory entry and the boot sector.
 pub(super) fn label(label: &str) -> [u8; 11] {
     let mut padded = [b' '; 11];
     for (to, from) in padded.iter_mut().zip(label.bytes()) {
@@ -22,7 +21,7 @@ pub(super) fn label(label: &str) -> [u8; 11] {
     padded
 }
 
-/// The short form of `name` and the entries that stand before it.
+/// The short name and the long-name entries for `name`.
 pub(super) fn entries(name: &str, numbers: &mut Numbers) -> Result<([u8; 11], Vec<[u8; 32]>)> {
     if name.is_empty() || name.len() > 255 || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
         bail!("invalid FAT file name `{name}`");
@@ -32,8 +31,8 @@ pub(super) fn entries(name: &str, numbers: &mut Numbers) -> Result<([u8; 11], Ve
     {
         return Ok((short, Vec::new()));
     }
-    // What differs by its case alone has the same short form: boot code that reads short names and
-    // no others finds `bootcode.bin`.
+    // A name that differs only in case gets no numeric suffix, so that boot code without long-name
+    // support finds `bootcode.bin`.
     if let Some(short) = exact(&name.to_ascii_uppercase())
         && numbers.0.insert(short)
     {
@@ -48,7 +47,7 @@ pub(super) fn entries(name: &str, numbers: &mut Numbers) -> Result<([u8; 11], Ve
     bail!("too many names like `{name}`")
 }
 
-/// The short form, if it is the name itself.
+/// The short name, if `name` is already a valid 8.3 name.
 fn exact(name: &str) -> Option<[u8; 11]> {
     let (stem, kind) = name.split_once('.').unwrap_or((name, ""));
     let fits = |part: &str, most: usize| part.len() <= most && part.bytes().all(is_plain);
@@ -80,9 +79,9 @@ fn checksum(short: [u8; 11]) -> u8 {
     short.iter().fold(0, |sum: u8, byte| sum.rotate_right(1).wrapping_add(*byte))
 }
 
-/// The entries of a long name, its end first.
+/// The entries of a long name, in reverse order.
 fn long(name: &str, checksum: u8) -> Vec<[u8; 32]> {
-    /// Where the letters are in an entry.
+    /// The offsets of the characters in an entry.
     const PLACES: [usize; LETTERS] = [1, 3, 5, 7, 9, 14, 16, 18, 20, 22, 24, 28, 30];
     let letters: Vec<u16> = name.encode_utf16().collect();
     let pieces = letters.chunks(LETTERS);
@@ -110,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_of_small_letters_is_found_by_code_that_knows_short_names_alone() {
+    fn a_lower_case_name_keeps_its_plain_short_name() {
         let mut numbers = Numbers::default();
         let (short, long) = entries("bootcode.bin", &mut numbers).unwrap();
         assert_eq!((&short, long.len()), (b"BOOTCODEBIN", 1));

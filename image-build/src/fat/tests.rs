@@ -69,12 +69,12 @@ fn changes(mut bytes: Vec<u8>) {
 }
 
 #[test]
-fn the_same_files_are_the_same_bytes() {
+fn the_volume_is_reproducible() {
     assert!(volume().bytes().unwrap() == volume().bytes().unwrap());
 }
 
 #[test]
-fn what_does_not_fit_is_refused() {
+fn oversized_content_is_rejected() {
     let mut volume = Volume::new("BRAMBLE", 1, 64);
     volume.file("large", vec![1; 64 * MEBIBYTE]);
     let error = volume.bytes().unwrap_err().to_string();

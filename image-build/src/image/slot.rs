@@ -1,4 +1,4 @@
-//! A slot: what a board's boot firmware loads, and all that an update replaces.
+//! An A/B slot: the files that the boot firmware loads and an update replaces.
 
 use anyhow::Result;
 
@@ -7,15 +7,15 @@ use crate::{
     deb::Tree, fat::Volume, hardware::Board, kind::Kind, modules::Modules, packages::Locked,
 };
 
-/// A slot's size is fixed: an update must fit the cards that are out there.
+/// The slot size is fixed, because updates must fit existing cards.
 const MEBIBYTES: usize = 128;
-/// What the boot firmware of the boards before the Pi 5 loads; the Pi 5 has it all in its EEPROM.
+/// The boot firmware for models before the Pi 5, which has its own in EEPROM.
 const BOOT_FIRMWARE: &[&str] = &["start.elf", "fixup.dat", "start4.elf", "fixup4.dat"];
 /// Higher zstd levels take several times as long to save a few percent.
 const INITRAMFS_LEVEL: i32 = 9;
 const BOOT_FOLDER: &str = "usr/lib/raspi-firmware/";
 
-/// What goes into a slot.
+/// The contents of a slot.
 #[derive(Debug)]
 pub(super) struct Slot<'a> {
     pub(super) kind: Kind,
@@ -51,7 +51,7 @@ impl Slot<'_> {
             volume.file(&path, overlay);
         }
         for locked in self.licences {
-            // The three packages of a kernel have one licence; those in the initramfs are there.
+            // The three kernel packages share one licence. The initramfs has those of its packages.
             if locked.name.starts_with("linux-binary") || locked.name == "raspi-firmware" {
                 let path = format!("usr/share/doc/{}/copyright", locked.name);
                 let name = locked.name.split("-7").next().unwrap_or(&locked.name);
@@ -68,7 +68,7 @@ impl Slot<'_> {
         Ok(volume)
     }
 
-    /// ARM's kernel is compressed here, as boot firmware and QEMU accept it; a PC's is already.
+    /// Compresses an ARM kernel, which the boot firmware and QEMU accept. An x86 kernel already is.
     fn kernel(&self) -> Result<Vec<u8>> {
         let kernel = self.modules.kernel_file("vmlinuz")?;
         match self.kind {

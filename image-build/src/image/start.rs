@@ -1,4 +1,4 @@
-//! The first partition: what chooses the slot, and the file that owners edit.
+//! The settings partition, with `autoboot.txt` and `bramble.toml`.
 
 use anyhow::Result;
 use bramble_host::{slot::Slot, status_file, update::Autoboot};
@@ -12,9 +12,9 @@ const MEBIBYTES: usize = 64;
 const CONFIG: &str =
     "# This file is not used. Set overlays and kernel_arguments in bramble.toml instead.\r\n";
 
-/// What `bramble card --reset` writes too.
+/// The template, which `bramble card --reset` also writes.
 const SETTINGS: &str = include_str!("../../../firmware/config/src/bramble.toml");
-/// Room for the owner's settings: whoever edits the file in place need not move it.
+/// The padded size of `bramble.toml`, so that it can be edited in place.
 const SETTINGS_BYTES: usize = 16 * 1024;
 const README: &str = include_str!("../../../firmware/config/src/README.txt");
 
@@ -22,12 +22,12 @@ const README: &str = include_str!("../../../firmware/config/src/README.txt");
 pub(super) fn volume(kind: Kind, packages: &Tree) -> Result<Volume> {
     let mut volume = Volume::new(LABEL, ID, MEBIBYTES);
     if kind == Kind::Rpi {
-        // The Pi 3 and the Zero 2 W look for it here alone.
+        // The Pi 3 and the Zero 2 W load it only from this partition.
         volume.file("bootcode.bin", packages.expect("usr/lib/raspi-firmware/bootcode.bin")?);
     }
     // One sector, so that a single write commits an update.
     volume.file("autoboot.txt", Autoboot { default: Slot::A }.to_bytes());
-    // Its being there is what makes the partition one to boot from.
+    // The firmware treats a partition as bootable only if this file exists.
     volume.file("config.txt", CONFIG);
     let mut settings = SETTINGS.as_bytes().to_vec();
     settings.resize(SETTINGS_BYTES.max(settings.len()), b'\n');
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_choice_of_a_slot_is_one_sector() {
+    fn autoboot_txt_is_one_sector() {
         let volume = volume(Kind::QemuArm64, &Tree::default()).unwrap();
         let sizes: Vec<_> = volume.files().collect();
         assert!(sizes.contains(&("autoboot.txt", 512)));
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn the_settings_of_a_new_card_say_nothing_yet_and_have_room_to_grow() {
+    fn a_new_cards_settings_are_empty_and_padded() {
         let settings: toml::Table = toml::from_str(SETTINGS).unwrap();
         let says = |section: &toml::Value| section.as_table().is_none_or(|table| !table.is_empty());
         assert!(!settings.values().any(says), "{settings:?}");

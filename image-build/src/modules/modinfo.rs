@@ -1,4 +1,4 @@
-//! What a module says of itself, in the section `.modinfo` of a 64-bit little-endian ELF file.
+//! Reads the `.modinfo` section of a 64-bit little-endian kernel module.
 
 use anyhow::{Context, Result};
 

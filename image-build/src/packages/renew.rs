@@ -1,4 +1,4 @@
-//! Renewing the lock: which versions the mirror has now, by its signed lists.
+//! Updates the lock file from the mirror's signed package lists.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,7 @@ const KERNEL_SUITE: &str = "trixie-backports";
 
 /// A package that images are made of.
 struct Wanted {
-    /// What stands before and after the kernel's version, or the whole name and nothing.
+    /// The prefix and suffix around the kernel version, or the whole name and an empty suffix.
     name: (&'static str, &'static str),
     architecture: &'static str,
     suite: &'static str,
@@ -163,8 +163,7 @@ pub(crate) fn renew(series: Option<&str>) -> Result<Vec<String>> {
     bail!("no mirror responded: {}", failures.join("; "))
 }
 
-/// Has apt fetch and verify the lists, in a folder of its own: this machine's sources stay as they
-/// are.
+/// Fetches and verifies the lists in a private apt directory, leaving the host's unchanged.
 fn update(folder: &Path, mirror: &str) -> Result<()> {
     for name in ["state/lists/partial", "cache/archives/partial"] {
         fs::create_dir_all(folder.join(name))?;
@@ -184,7 +183,7 @@ fn update(folder: &Path, mirror: &str) -> Result<()> {
         "APT::Sandbox::User=root".to_owned(),
         "Acquire::Languages=none".to_owned(),
         "Acquire::GzipIndexes=false".to_owned(),
-        // Suites that have not moved for long are signed all the same.
+        // The lists of an inactive suite may have expired, but are still signed.
         "Acquire::Check-Valid-Until=false".to_owned(),
     ];
     let mut apt = Command::new("apt-get");

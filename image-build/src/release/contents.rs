@@ -1,5 +1,4 @@
-//! What is inside of a release, as CycloneDX lists it: the crates that the program is made of, and Debian's
-//! packages on the cards.
+//! The release's CycloneDX SBOM: the linked crates, and the Debian packages in the images.
 
 use std::{collections::BTreeSet, fs, process::Command};
 
@@ -15,7 +14,7 @@ use crate::{
     tools,
 };
 
-/// What the program is called in the list.
+/// The program's name in the SBOM.
 const PROGRAM: &str = "bramble";
 
 /// A crate with its licence, as `cargo tree` names it.
@@ -26,7 +25,7 @@ struct Crate {
     licence: String,
 }
 
-/// `Cargo.lock`, of which the sums are needed.
+/// `Cargo.lock`, which provides the checksums.
 #[derive(Debug, Deserialize)]
 struct Crates {
     package: Vec<LockedCrate>,
@@ -39,7 +38,7 @@ struct LockedCrate {
     checksum: Option<String>,
 }
 
-/// Lists what is inside.
+/// Generates the SBOM.
 pub(super) fn describe(version: &str, made_at: Timestamp, boards: &[Kind]) -> Result<String> {
     let lock = fs::read_to_string(crate::root().join("Cargo.lock")).context("no Cargo.lock")?;
     let crates: Crates = toml::from_str(&lock).context("Cargo.lock is corrupt")?;
@@ -65,16 +64,16 @@ fn linked() -> Result<BTreeSet<Crate>> {
     Ok(linked)
 }
 
-/// `serde v1.0.1`, perhaps with where it is, and its licence; ours are the program itself.
+/// Parses `serde v1.0.1`, an optional source and the licence. Skips this repository's crates.
 fn parse(line: &str) -> Option<Crate> {
     let (package, licence) = line.split_once('\t')?;
     let mut words = package.split(' ');
     let (name, version) = (words.next()?, words.next()?.strip_prefix('v')?);
-    // Only what is in this repository has a path.
+    // Only crates in this repository have a path.
     if words.next().is_some_and(|place| place.starts_with("(/")) {
         return None;
     }
-    // As licences were written before there was a standard for it.
+    // Convert the legacy `/` separator to SPDX.
     let licence = licence.replace('/', " OR ");
     Some(Crate { name: name.to_owned(), version: version.to_owned(), licence })
 }
@@ -144,7 +143,7 @@ fn list(
     })
 }
 
-/// A Debian package as all tools name it.
+/// A Debian package's URL (purl).
 fn reference(package: &Locked) -> String {
     let escaped = |text: &str| text.replace('+', "%2B").replace(':', "%3A");
     let (name, version) = (escaped(&package.name), escaped(&package.version));
@@ -156,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn crates_are_known_by_what_cargo_says() {
+    fn cargo_tree_lines_are_parsed() {
         let krate = |name: &str, version: &str, licence: &str| {
             let (name, version) = (name.to_owned(), version.to_owned());
             Some(Crate { name, version, licence: licence.to_owned() })
@@ -170,7 +169,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-    fn the_crates_of_the_program_are_listed_with_their_sums() {
+    fn linked_crates_are_listed_with_checksums() {
         let list = describe("1.2.3", Timestamp::UNIX_EPOCH, &[Kind::Rpi]).unwrap();
         let list: Value = serde_json::from_str(&list).unwrap();
         let crates = list["components"].as_array().unwrap().iter();
@@ -185,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_that_is_named_is_listed_once() {
+    fn every_referenced_component_is_listed_once() {
         let packages = Lock::read().unwrap();
         let cards: Vec<_> = [Kind::Rpi, Kind::QemuArm64]
             .map(|board| (board, image::packages(board, &packages).unwrap()))

@@ -1,4 +1,4 @@
-//! How Raspberry Pi Imager offers the card: `rpi-imager --repo os_list.json`.
+//! The OS list for Raspberry Pi Imager: `rpi-imager --repo os_list.json`.
 
 use std::{fs::File, io, path::Path};
 
@@ -9,21 +9,21 @@ use serde_json::json;
 
 use crate::image::file_name;
 
-/// What stands beside its name.
+/// The icon in Imager's list.
 pub(super) const ICON: &str = include_str!("imager/bramble.svg");
 /// The icon's file.
 pub(super) const ICON_NAME: &str = "bramble.svg";
-/// What Imager calls the boards that the card is for.
+/// Imager's tags for the supported boards.
 const DEVICES: [&str; 3] = ["pi5-64bit", "pi4-64bit", "pi3-64bit"];
 
-/// The list with the one card; `url` is the folder that all is downloaded from.
+/// Generates a list with this one image. `url` is the base URL for downloads.
 pub(super) fn offer(image: &Path, url: &str, version: &str, made_at: Timestamp) -> Result<String> {
     let cannot = || format!("cannot read {}", image.display());
     let packed = sum(File::open(image).with_context(cannot)?).with_context(cannot)?;
     let decoder = zstd::Decoder::new(File::open(image).with_context(cannot)?);
     let whole = decoder.and_then(sum).with_context(cannot)?;
     let url = url.trim_end_matches('/');
-    // Imager begins by asking for the board, and goes no further if the list names none.
+    // Imager starts with a device selection, and cannot continue if there is no device.
     let boards = json!([{
         "name": "Raspberry Pi 3, 4, 5 or Zero 2 W",
         "description": "One image for all supported models",
@@ -42,7 +42,8 @@ pub(super) fn offer(image: &Path, url: &str, version: &str, made_at: Timestamp) 
         "release_date": made_at.to_zoned(TimeZone::UTC).date().to_string(),
         "devices": DEVICES,
         "architecture": "armv8",
-        // It asks for a name and a wireless network then, and leaves them in a script that the board reads.
+        // Makes Imager ask for a hostname and Wi-Fi, and save them in a script that the node
+        // parses.
         "init_format": "systemd",
     }]});
     Ok(serde_json::to_string_pretty(&list)? + "\n")
@@ -76,7 +77,7 @@ mod tests {
     use crate::packages::sha256;
 
     #[test]
-    fn imager_is_told_where_the_card_is_and_what_it_must_be() {
+    fn the_list_has_the_images_url_and_checksums() {
         let folder = tempfile::tempdir().unwrap();
         let image = folder.path().join("card.img.zst");
         let packed = zstd::encode_all(&[7; 5_000][..], 1).unwrap();

@@ -1,8 +1,7 @@
-//! The Debian package: the binary, its service, its manual. For machines, and for boards that keep their
-//! Raspberry Pi OS.
+//! The Debian package for Linux hosts, including Raspberry Pi OS: binary, systemd unit and manual.
 //!
-//! It starts nothing by itself: a machine is a board when its owner says so. Removing it ends the service, and
-//! purging it leaves what the service kept in `/var/lib/bramble`, as volumes are there.
+//! Installation starts nothing; the administrator enables the service. Removal stops it. A purge
+//! keeps `/var/lib/bramble`, because it contains volumes.
 
 use std::{
     fs,
@@ -20,22 +19,22 @@ const SERVICE: &str = include_str!("../../../firmware/bramble/bramble.service");
 const SETTINGS: &str = include_str!("package/bramble.toml");
 const NETWORKD: &str = include_str!("package/bramble.network");
 const COPYRIGHT: &str = include_str!("package/copyright");
-/// What Debian runs before and after files come and go.
+/// The maintainer scripts.
 const SCRIPTS: [(&str, &str); 3] = [
     ("postinst", include_str!("package/postinst")),
     ("prerm", include_str!("package/prerm")),
     ("postrm", include_str!("package/postrm")),
 ];
 
-/// What a package is made of.
+/// The inputs of a package.
 #[derive(Debug)]
 pub(super) struct Package<'a> {
     /// The static program.
     pub(super) binary: &'a Path,
-    /// The folder with its manual pages and completions.
+    /// The directory with its man pages and completions.
     pub(super) manual: &'a Path,
     pub(super) version: &'a str,
-    /// Debian's name of it.
+    /// The Debian architecture.
     pub(super) architecture: &'a str,
     /// The time that its files have.
     pub(super) made_at: Timestamp,
@@ -45,7 +44,7 @@ impl Package<'_> {
     /// Writes it to a file.
     pub(super) fn write(&self, out: &Path) -> Result<()> {
         let folder = tempfile::tempdir().context("cannot create a directory")?;
-        // The folder itself is the root of what is installed: everybody may enter it.
+        // This directory becomes `/` on installation, so all users need access.
         fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755))?;
         let root = Root(folder.path());
         root.put("usr/bin/bramble", 0o755, &read(self.binary)?)?;
@@ -72,7 +71,7 @@ impl Package<'_> {
         Ok(())
     }
 
-    /// Each file where its reader looks for it.
+    /// Installs the man pages and completions at their standard paths.
     fn put_manual(&self, root: &Root<'_>) -> Result<()> {
         let cannot = || format!("cannot read {}", self.manual.display());
         for entry in fs::read_dir(self.manual).with_context(cannot)? {
@@ -114,7 +113,7 @@ impl Package<'_> {
              a failed node are rescheduled within seconds. The Docker CLI works\n \
              with any node.\n .\n \
              This package contains the node daemon and the bramble command-line client.\n",
-            // A tilde comes before what is released, as a hyphen does in versions of Rust's.
+            // Debian marks a pre-release with a tilde, where SemVer uses a hyphen.
             self.version.replace('-', "~"),
             self.architecture,
             root.bytes()?.div_ceil(1024),
@@ -122,7 +121,7 @@ impl Package<'_> {
     }
 }
 
-/// Where a package's files are put together.
+/// The package's staging directory.
 struct Root<'a>(&'a Path);
 
 impl Root<'_> {
@@ -155,7 +154,7 @@ impl Root<'_> {
     }
 }
 
-/// The service where a package has its program, without the advice for those who have none.
+/// The systemd unit with the packaged binary's path, and without the manual installation notes.
 fn service() -> String {
     let lines = SERVICE.lines().skip_while(|line| line.starts_with('#') || line.is_empty());
     lines.map(|line| line.replace("/usr/local/bin/", "/usr/bin/") + "\n").collect()
@@ -210,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_settings_of_a_new_machine_say_nothing_yet() {
+    fn the_packaged_settings_are_empty() {
         let settings: toml::Table = toml::from_str(SETTINGS).unwrap();
         assert!(settings.values().all(|section| section.as_table().unwrap().is_empty()));
     }

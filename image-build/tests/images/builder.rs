@@ -1,4 +1,4 @@
-//! Runs the builder and reads what it made: the partition table by hand, FAT by another library.
+//! Runs the builder and reads its output independently: the MBR directly, and FAT with `fatfs`.
 
 use std::{
     fs,
@@ -9,7 +9,7 @@ use std::{
 
 type FileSystem<'a> = fatfs::FileSystem<Cursor<&'a mut [u8]>>;
 
-/// Partitions of a card, by their place in its table.
+/// Partition indexes.
 pub(crate) const START: usize = 0;
 pub(crate) const SLOT_A: usize = 1;
 pub(crate) const SLOT_B: usize = 2;
@@ -21,7 +21,7 @@ pub(crate) struct Built {
 }
 
 impl Built {
-    /// Those for `board`.
+    /// Builds both for `board`.
     pub(crate) fn new(board: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name).display().to_string();
@@ -84,7 +84,7 @@ pub(crate) fn build(board: &str, arguments: &[&str]) {
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
 }
 
-/// The repository's folder.
+/// The repository's root.
 pub(crate) fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What an initramfs holds, by path.
+/// The files of an initramfs, by path.
 pub(crate) struct Initramfs(BTreeMap<String, Vec<u8>>);
 
 /// A module as `modules.dep` lists it.
@@ -44,7 +44,7 @@ impl Initramfs {
         self.0.get(path).unwrap_or_else(|| panic!("no /{path}"))
     }
 
-    /// The modules that its index names, by name; each file is there.
+    /// The modules in `modules.dep`, by name. Checks that each file exists.
     pub(crate) fn modules(&self) -> BTreeMap<String, Module> {
         let folder = self.folder();
         let index = self.text("modules.dep");
@@ -63,7 +63,7 @@ impl Initramfs {
         liblzma::decode_all(self.file(&path)).unwrap()
     }
 
-    /// Names of what is built into the kernel.
+    /// The names of the built-in modules.
     pub(crate) fn builtin(&self) -> BTreeSet<String> {
         self.text("modules.builtin").lines().map(name).collect()
     }
@@ -72,7 +72,7 @@ impl Initramfs {
         String::from_utf8(self.file(&format!("{}/{index}", self.folder())).to_vec()).unwrap()
     }
 
-    /// The one folder below `lib/modules`.
+    /// The only directory in `lib/modules`.
     fn folder(&self) -> String {
         let is_release = |path: &&String| {
             path.strip_prefix("lib/modules/").is_some_and(|release| !release.contains('/'))

@@ -1,7 +1,7 @@
-//! Images as they are handed out, built from the locked packages and read back by other means than
-//! those that wrote them. The packages are fetched, so this needs the network the first time.
+//! Builds images from the locked packages and verifies them with independent readers. The first run
+//! needs network access to fetch the packages.
 //!
-//! A board's busybox stands in for the firmware: what is tested is all around it.
+//! BusyBox replaces the firmware binary, which these tests do not cover.
 
 mod builder;
 mod initramfs;
@@ -69,7 +69,7 @@ mod tests {
         assert!(bytes + FIRMWARE_BYTES < 1 << bramble_host::disk::IMAGE_WINDOW_LOG, "{bytes}");
     }
 
-    /// The compressed image is that image, and has its sum beside it.
+    /// The compressed image matches the raw one and has a checksum file.
     fn is_the_same_compressed(built: &Built, board: &str) {
         let folder = tempfile::tempdir().unwrap();
         let out = folder.path().join("card.img.zst");
@@ -83,8 +83,8 @@ mod tests {
         assert_eq!(sum, format!("{}  card.img.zst\n", hex::encode(digest)));
     }
 
-    /// Every module, device tree and firmware file that the boards' files name is there, and every
-    /// module has all that it needs.
+    /// The image has every module, device tree and firmware file in the profiles, and all module
+    /// dependencies.
     fn holds_what_boards_need(built: &Built, prefix: &str) {
         let initramfs = Initramfs::read(&built.file(SLOT_A, "bramble.cpio"));
         for path in ["init", "sbin/e2fsck", "etc/bramble/data.ext4.gz", "etc/bramble/boot.modules"]
