@@ -1,4 +1,4 @@
-//! Accesses: the computers that are no boards and may use the cluster's API.
+//! Client credentials for the cluster's API.
 
 use std::collections::BTreeMap;
 
@@ -6,29 +6,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AccessId, Digest, Kind, Named, Timestamp, Version, limits};
 
-/// The accesses that there are.
+/// All client credentials, by ID.
 pub type Accesses = BTreeMap<AccessId, Access>;
 
-/// The right of a computer that is no board to use the cluster's API. The computer shows a
-/// certificate that names the access; what it may do stands here alone.
+/// The credentials of an API client. Its certificate only identifies them; the permissions are
+/// stored here.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Access {
-    /// Which access this is.
+    /// The credentials' ID.
     pub id: AccessId,
     /// The entry that last changed it.
     pub version: Version,
-    /// What people call it.
+    /// The display name.
     pub name: String,
-    /// When it was given.
+    /// The time of issue.
     pub created_at: Timestamp,
-    /// When it runs out.
+    /// The expiry time.
     pub expires_at: Timestamp,
-    /// Whether it may look and change nothing.
+    /// Whether the client has read-only access.
     pub is_read_only: bool,
-    /// The SHA-256 of the public key (SubjectPublicKeyInfo) that the computer has.
+    /// The SHA-256 of the client's public key (SubjectPublicKeyInfo).
     pub key: Digest,
-    /// The SHA-256 of the token by which programs log in to the cluster's registry that show no
-    /// certificate.
+    /// The SHA-256 of the token with which clients without a certificate log in to the registry.
     pub token: Option<Digest>,
     /// Set if the credentials can read only metrics. `key` and `token` then match nothing, so code that
     /// does not know this field rejects the credentials instead of granting more.
@@ -45,7 +44,7 @@ pub struct MetricsDigests {
 }
 
 impl Access {
-    /// Whether it has run out.
+    /// Whether the credentials have expired.
     pub fn has_expired(&self, now: Timestamp) -> bool {
         now >= self.expires_at
     }

@@ -28,7 +28,7 @@ use crate::{
     validate,
 };
 
-/// When and as which entry a change is made.
+/// The time and version of the entry being applied.
 #[derive(Debug, Clone, Copy)]
 struct Stamp {
     at: Timestamp,

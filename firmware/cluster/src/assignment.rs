@@ -1,4 +1,4 @@
-//! What passes between the leader and a node: the assignment down, reports up.
+//! Messages between the leader and a node: assignments and reports.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,13 +14,13 @@ use crate::{
     Version, VolumeCopy,
 };
 
-/// Everything that one node should have: the whole desired state of a board. What several tasks need
-/// has a list beside them, and they name it.
+/// The complete desired state of one node. Data shared by several tasks is listed once and
+/// referenced by them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
-    /// Which assignment this is; a node refuses older ones than it has.
+    /// The generation. A node rejects assignments older than its current one.
     pub generation: Generation,
-    /// The tasks, by id. A task that is not here should not run and leaves no trace.
+    /// The tasks, sorted by ID. The node stops and removes any other task.
     pub tasks: Vec<AssignedTask>,
     /// The secrets and configs of the tasks that have yet to start, reload them or are pinned.
     pub documents: BTreeMap<DocumentRevision, AssignedDocument>,
@@ -42,14 +42,14 @@ pub struct PinnedSlot {
     pub owner: Option<ServiceId>,
 }
 
-/// An assignment on its way: what is different from the one before.
+/// An assignment as transmitted: a delta from the previous one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignmentChange {
-    /// The assignment that it changes; `None` if it is everything.
+    /// The base generation; `None` for a full assignment.
     pub from: Option<Generation>,
-    /// The assignment that it leads to.
+    /// The resulting generation.
     pub to: Generation,
-    /// What new tasks run, each once.
+    /// The deduplicated specs of new tasks.
     pub specs: Vec<Arc<TaskSpec>>,
     /// Tasks that are new or different, each with an empty specification.
     pub tasks: Vec<ChangedTask>,
@@ -66,12 +66,12 @@ pub struct AssignmentChange {
 pub struct ChangedTask {
     /// The task, with an empty specification.
     pub task: AssignedTask,
-    /// The place of its specification in the list; `None` if it has the one that it had.
+    /// The index of its spec in the list; `None` if unchanged.
     pub spec: Option<usize>,
 }
 
 impl Assignment {
-    /// What leads from the assignment before, or from nothing, to this one.
+    /// Computes the delta from `before`, or a full assignment if it is `None`.
     pub fn change_from(&self, before: Option<&Self>) -> AssignmentChange {
         let mut change = AssignmentChange {
             from: before.map(|before| before.generation),
@@ -106,7 +106,7 @@ impl Assignment {
         change
     }
 
-    /// The assignment that a change leads to; `None` if it does not fit this one.
+    /// Applies a delta. Returns `None` if it does not match this assignment.
     #[must_use]
     pub fn changed(&self, change: AssignmentChange) -> Option<Self> {
         let AssignmentChange { from, to, specs, tasks, gone, documents: news, pinned: pins } =
@@ -135,12 +135,12 @@ impl Assignment {
     }
 }
 
-/// Orders the assignments of a node: by the leader's term, then as it made them.
+/// Orders a node's assignments by Raft term, then by state version.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Generation {
-    /// The leader's term in the consensus.
+    /// The leader's Raft term.
     pub term: u64,
     /// The number of the entry that the assignment was made from.
     pub version: Version,
@@ -149,32 +149,31 @@ pub struct Generation {
 /// A task, as its node needs to know it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedTask {
-    /// Which.
+    /// The task's ID.
     pub id: TaskId,
-    /// Of which service.
+    /// The service's ID.
     pub service: ServiceId,
     /// The service's name.
     pub service_name: String,
-    /// Which place it fills.
+    /// The replica slot.
     pub slot: Slot,
-    /// What it runs.
+    /// The task spec.
     pub spec: Arc<TaskSpec>,
-    /// Where it should end up.
+    /// The desired state.
     pub desired: DesiredState,
-    /// Where the cluster believes it is; a node repeats a report that did not arrive.
+    /// The status that the cluster has recorded, which lets the node resend a lost report.
     pub status: TaskStatus,
-    /// Who else holds its image.
+    /// Other nodes that have the image.
     pub image_holders: Vec<Peer>,
     /// The image's manifest, if the specification names one.
     pub image: Option<Digest>,
-    /// Whether its node must not start it yet. One that the node has started already is none the
-    /// worse for it.
+    /// Whether the node must not start the task yet. Has no effect on a started task.
     pub is_withheld: bool,
-    /// Its networks, the one that names it first; none if it has its board's network, or no network.
+    /// Its networks, primary first; empty for `host` and `none` networking.
     pub attachments: Vec<Attachment>,
-    /// Its places on networks of the home.
+    /// Its macvlan and ipvlan attachments.
     pub home_places: Vec<HomePlace>,
-    /// Who pulls its image, as its registry knows him; empty unless this node has to pull it.
+    /// The registry credentials; empty unless this node has to pull the image.
     pub registry_login: Content,
     /// The volumes that the node must find before it starts the task.
     pub volumes: Vec<VolumeCopy>,
@@ -184,50 +183,50 @@ pub struct AssignedTask {
     pub network_of: Option<TaskId>,
 }
 
-/// A container's place on a network.
+/// A container's attachment to a network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attachment {
     /// The network.
     pub network: NetworkId,
     /// The container's address there.
     pub ip: IpAddr,
-    /// The network's addresses.
+    /// The network's subnet.
     pub subnet: Subnet,
-    /// Whether the way out of the cluster leads by it.
+    /// Whether egress traffic uses this network.
     pub has_way_out: bool,
 }
 
-/// A container's place on a network of the home: an interface of its own there.
+/// A container's interface on a macvlan or ipvlan network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HomePlace {
     /// The network.
     pub network: NetworkId,
-    /// What the interface is made by.
+    /// The network driver.
     pub driver: NetworkDriver,
-    /// The board's interface that leads there; empty is the one with an address of the subnet.
+    /// The parent interface; empty selects the one with an address in the subnet.
     pub parent: String,
     /// The container's address there.
     pub ip: IpAddr,
-    /// The home's addresses.
+    /// The LAN's subnet.
     pub subnet: Subnet,
-    /// The home's router, if the container's way out leads by it.
+    /// The LAN's gateway, if the container's default route uses it.
     pub gateway: Option<IpAddr>,
 }
 
-/// A board and how to reach it.
+/// A node and how to reach it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Peer {
-    /// Which node.
+    /// The node's ID.
     pub id: NodeId,
     /// Where it listens, most useful first.
     pub addresses: Vec<SocketAddr>,
 }
 
-/// What a node says of one of its tasks.
+/// A node's status report for one task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskReport {
-    /// Which.
+    /// The task's ID.
     pub id: TaskId,
-    /// Where it is.
+    /// The status.
     pub status: TaskStatus,
 }

@@ -1,6 +1,6 @@
-//! When a volume is backed up, and where to: labels of the service that uses it, or of the volume.
+//! Backup schedules and targets, set by labels on a volume or on the service that uses it.
 //!
-//! They are no part of what tasks run, so that changing them restarts nothing.
+//! The labels are not part of the task spec, so changing them restarts nothing.
 
 mod medium;
 mod name;
@@ -13,15 +13,15 @@ pub use self::medium::Medium;
 pub use self::name::{BackupKind, BackupName};
 use crate::{Labels, Rejection, Schedule, Timestamp};
 
-/// The label that says when: `0 3 * * *`, by the clock of `bramble.time-zone`.
+/// The label with the cron schedule, such as `0 3 * * *`, in the zone of `bramble.time-zone`.
 pub const BACKUP_LABEL: &str = "bramble.backup";
-/// The label that says where to: `/mnt/usb/backups`, `usb:folder`, `pi-2/backups:`.
+/// The label with the target: `/mnt/usb/backups`, `usb:folder`, `pi-2/backups:`.
 pub const BACKUP_TARGET_LABEL: &str = "bramble.backup.to";
-/// The label that says how many are kept.
+/// The label with the number of backups to keep.
 pub const BACKUP_KEEP_LABEL: &str = "bramble.backup.keep";
-/// The label that says what to run in the container, whose output is the backup then.
+/// The label with a command that runs in the container and writes the backup to stdout.
 pub const BACKUP_COMMAND_LABEL: &str = "bramble.backup.command";
-/// The label that says what to run in the container to restore such a backup, which is its input then.
+/// The label with a command that runs in the container and restores a dump from stdin.
 pub const BACKUP_RESTORE_LABEL: &str = "bramble.backup.restore";
 /// The label that lists the mounts to leave out: volume names, bind sources or container paths.
 pub const BACKUP_EXCLUDE_LABEL: &str = "bramble.backup.exclude";
@@ -32,34 +32,34 @@ pub const BACKUP_TIMEOUT_LABEL: &str = "bramble.backup.timeout";
 /// The label that a restore sets on a new volume: the backups and volumes that it descends from.
 pub const RESTORED_FROM_LABEL: &str = "bramble.restored-from";
 
-/// How many are kept unless a label says otherwise.
+/// The default number of backups to keep.
 const KEEP: usize = 7;
-/// How many can be.
+/// The maximum number of backups to keep.
 const KEEP_MAX: usize = 1_000;
 
-/// What labels say of backups.
+/// The parsed backup labels.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupRule {
-    /// When.
+    /// The schedule.
     pub schedule: Schedule,
-    /// Where to.
+    /// The target.
     pub target: BackupTarget,
-    /// How many of them are kept there.
+    /// The number of backups to keep.
     pub keep: usize,
 }
 
 /// Where backups go.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupTarget {
-    /// A folder of the board that has the volume.
+    /// A directory of the node that has the volume.
     Folder(String),
-    /// Another volume: a disk, a share of the network, or one of another board.
+    /// Another volume: a disk, a network share, or a volume on another node.
     Volume {
-        /// The board's name or id; `None` is the one that has the volume.
+        /// The node's name or id; `None` is the one that has the volume.
         node: Option<String>,
         /// Its name.
         name: String,
-        /// The folder in it; empty is the volume itself.
+        /// The directory in it; empty is the volume itself.
         folder: String,
     },
 }
@@ -88,10 +88,10 @@ pub struct BackupHistory {
 }
 
 impl BackupRule {
-    /// What the labels say, if they say that there are backups.
+    /// Parses the labels. Returns `None` if they schedule no backups.
     ///
     /// # Errors
-    /// If they make no sense.
+    /// If a label is invalid.
     pub fn of(labels: &Labels) -> Result<Option<Self>, Rejection> {
         let Some(schedule) = Schedule::by(labels, BACKUP_LABEL)? else { return Ok(None) };
         let Some(target) = labels.get(BACKUP_TARGET_LABEL) else {
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_say_when_where_to_and_how_many() {
+    fn labels_set_schedule_target_and_retention() {
         assert_eq!(rule(&[]), Ok(None));
         let daily = (BACKUP_LABEL, "@daily");
         for target in ["/mnt/usb", "usb:", "nas:home/db", "pi-2/backups:"] {
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_names_its_label() {
+    fn errors_name_the_invalid_label() {
         let (daily, to) = ((BACKUP_LABEL, "@daily"), (BACKUP_TARGET_LABEL, "/b"));
         for (labels, named) in [
             (&[daily][..], BACKUP_TARGET_LABEL),

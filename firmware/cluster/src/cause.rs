@@ -1,8 +1,8 @@
-//! Errors as text, for whoever gets them as text: people, logs, other boards.
+//! Formats error chains for users, logs and other nodes.
 
 use std::error::Error;
 
-/// An error and its causes in one line, the cause behind the effect.
+/// Formats an error followed by its causes on one line.
 pub fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -23,7 +23,7 @@ mod tests {
     struct Unreachable(#[source] std::fmt::Error);
 
     #[test]
-    fn the_cause_stands_behind_the_effect() {
+    fn the_cause_follows_the_error() {
         let error = Unreachable(std::fmt::Error);
         let text = chain(&error);
         assert_eq!(text, format!("the board cannot be reached: {}", std::fmt::Error));

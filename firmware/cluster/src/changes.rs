@@ -1,5 +1,4 @@
-//! What became different from one state to the next. Everybody who tells what happens asks here, and
-//! puts it into words.
+//! The differences between two states, from which all events are derived.
 
 use imbl::ordmap::DiffItem;
 
@@ -10,14 +9,14 @@ use crate::{ClusterState, Document, Node, Objects, Service, Task};
 pub enum Change<'state, T> {
     /// It is new.
     Created(&'state T),
-    /// It is not what it was.
+    /// It was modified.
     Updated {
-        /// What it was.
+        /// The old value.
         before: &'state T,
-        /// What it is.
+        /// The new value.
         after: &'state T,
     },
-    /// It is gone; this was the last of it.
+    /// It was removed; holds its last value.
     Removed(&'state T),
 }
 
@@ -31,7 +30,7 @@ impl<'state, T> Change<'state, T> {
         }
     }
 
-    /// What it was and what it is, as far as there is either.
+    /// The old and new values, where they exist.
     pub fn sides(&self) -> [Option<&'state T>; 2] {
         match *self {
             Self::Created(after) => [None, Some(after)],
@@ -40,13 +39,13 @@ impl<'state, T> Change<'state, T> {
         }
     }
 
-    /// Whether a part of the object came, changed or went.
+    /// Whether a part of the object was added, changed or removed.
     pub fn alters<P: PartialEq>(&self, part: impl Fn(&'state T) -> P) -> bool {
         let [before, after] = self.sides().map(|side| side.map(&part));
         before != after
     }
 
-    /// What a part of the object has become; `None` if that is as before, or gone.
+    /// The new value of a part; `None` if it is unchanged or the object was removed.
     pub fn became<P: PartialEq>(&self, part: impl Fn(&T) -> P) -> Option<P> {
         match self {
             Self::Created(object) => Some(part(object)),
@@ -59,18 +58,18 @@ impl<'state, T> Change<'state, T> {
 /// What happened to all objects, by id; the removed ones last.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Changes<'state> {
-    /// To the nodes.
+    /// Node changes.
     pub nodes: Vec<Change<'state, Node>>,
-    /// To the services.
+    /// Service changes.
     pub services: Vec<Change<'state, Service>>,
-    /// To the tasks.
+    /// Task changes.
     pub tasks: Vec<Change<'state, Task>>,
-    /// To the secrets and configs.
+    /// Secret and config changes.
     pub documents: Vec<Change<'state, Document>>,
 }
 
 impl<'state> Changes<'state> {
-    /// What happened on the way from one state to a later one.
+    /// Computes the changes from one state to a later one.
     pub fn between(before: &'state ClusterState, after: &'state ClusterState) -> Self {
         Self {
             nodes: compare(before.nodes(), after.nodes()),
@@ -108,7 +107,7 @@ mod tests {
     };
 
     proptest::proptest! {
-        /// The planner looks at nothing else.
+        /// Incremental planning depends on this diff being complete.
         #[test]
         fn among_many_shared_objects_no_change_is_missed(edits: Vec<(u16, Option<u8>)>) {
             let before: Objects<u16, (u16, u8)> = (0..1_500_u16).map(|id| (id, (id, 0_u8))).collect();
@@ -126,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_that_came_changed_and_went_are_told_and_no_others() {
+    fn only_created_updated_and_removed_objects_are_reported() {
         let before = founded();
         let mut after = before.clone();
         assert_eq!(Changes::between(&before, &after).nodes, []);

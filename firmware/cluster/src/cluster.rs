@@ -9,52 +9,49 @@ use crate::{ClusterId, Digest, Labels, NodeId, Subnet, Timestamp, Version, limit
 /// The one object of its kind in a [`crate::ClusterState`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
-    /// Which cluster this is.
+    /// The cluster's ID.
     pub id: ClusterId,
-    /// Who founded it.
+    /// The node that bootstrapped it.
     pub founder: NodeId,
     /// The entry that last changed it.
     pub version: Version,
-    /// When it was founded.
+    /// When it was bootstrapped.
     pub created_at: Timestamp,
     /// When it was last changed.
     pub updated_at: Timestamp,
-    /// What people want of it.
+    /// Its spec.
     pub spec: ClusterSpec,
-    /// Who signs its nodes' certificates.
+    /// The CA that signs node certificates.
     pub authority: CertificateAuthority,
-    /// What a machine shows to join over a routed network.
+    /// The secrets with which nodes join over a routed network.
     pub join_secrets: JoinSecrets,
-    /// The authorities before the present one, the latest first.
+    /// The previous CAs, newest first.
     pub former_authorities: Vec<FormerAuthority>,
-    /// What managers' own keys are locked with, if they are.
+    /// The key that encrypts the managers' keys, if autolock is enabled.
     pub unlock_key: Option<UnlockKey>,
 }
 
-/// What people want of the cluster.
+/// The spec of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSpec {
-    /// How many ended tasks of a slot are kept to look at.
+    /// The number of terminal tasks retained per slot.
     pub task_history_limit: u32,
-    /// Where networks get their addresses from if nobody names them; none is 10.0.0.0/8.
+    /// The pools from which subnets are allocated; empty selects the defaults.
     pub address_pools: Vec<Subnet>,
-    /// How many bits the addresses of such a network share; 0 is 24.
+    /// The prefix length of allocated subnets; 0 means 24.
     pub subnet_prefix: u8,
-    /// The address in the home that always one board has, whichever is there; none by default.
+    /// The floating IP on the LAN, held by one live node at a time; none by default.
     pub shared_address: Option<IpAddr>,
-    /// Whether a person began it, by `docker swarm init`. It is in use from then on, though nothing was
-    /// created in it yet.
+    /// Whether `docker swarm init` created the cluster. It then counts as in use even while empty.
     pub is_by_hand: bool,
-    /// How long a node's certificate holds; `None` is thirty days.
+    /// The lifetime of node certificates; `None` means 30 days.
     pub certificate_lifetime: Option<Duration>,
-    /// Settings of Docker's own machinery, by their path in its swarm object. Bramble has no use for
-    /// them: they are shown again as they were set.
+    /// Docker-specific settings, by their path in the swarm object. Bramble only echoes them back.
     pub docker_settings: Labels,
-    /// The key by which boards find each other and are let in, if it has taken the place of the one on their
-    /// cards.
+    /// The cluster key for discovery and joining, if it has replaced the one on the SD cards.
     pub key: Option<BoardKey>,
-    /// Whether updates wait: what runs goes on, and no service or board is changed to something newer.
-    /// A task that has to start anew is made as its service is now.
+    /// Whether service and OS updates are on hold. Running tasks continue, and a replacement task
+    /// uses its service's current spec.
     pub holds_updates: bool,
     /// `--dispatcher-heartbeat`, if it was set: a node is down after three silent periods.
     pub heartbeat_period: Option<Duration>,
@@ -92,21 +89,20 @@ impl fmt::Debug for CertificateAuthority {
     }
 }
 
-/// An authority that another one has replaced.
+/// A CA that has been rotated out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerAuthority {
     /// Its certificate, DER.
     pub certificate: Vec<u8>,
-    /// The SHA-256 of the certificate of the one after it.
+    /// The SHA-256 of its successor's certificate.
     pub replaced_by: Digest,
-    /// The certificate of the one after it, signed by this one: who knows this one alone believes that one
-    /// all the same.
+    /// The successor's certificate, cross-signed by this CA for peers that trust only this one.
     pub successor: Vec<u8>,
-    /// Whether nodes are still known by certificates of it.
+    /// Whether its node certificates are still accepted.
     pub is_trusted: bool,
 }
 
-/// What the boards of a cluster have in common.
+/// The cluster key, shared by all nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BoardKey(pub [u8; 32]);
 
@@ -116,7 +112,7 @@ impl fmt::Debug for BoardKey {
     }
 }
 
-/// What a manager that starts must be told before it can read its keys.
+/// The key that a starting manager needs to decrypt its own keys.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnlockKey(pub [u8; 32]);
 
@@ -127,23 +123,23 @@ impl fmt::Debug for UnlockKey {
 }
 
 impl Cluster {
-    /// Whether some nodes may still be known by certificates of a former authority.
+    /// Whether a CA rotation is in progress, so nodes may still use a previous CA's certificates.
     pub fn is_authority_changing(&self) -> bool {
         self.former_authorities.iter().any(|former| former.is_trusted)
     }
 
-    /// The SHA-256 of the present authority's certificate; `None` if the cluster never had another.
+    /// The SHA-256 of the current CA certificate; `None` if the CA was never rotated.
     pub fn authority_digest(&self) -> Option<Digest> {
         self.former_authorities.first().map(|former| former.replaced_by)
     }
 }
 
-/// The secrets in the join tokens, one a role; rotated one by one.
+/// The join token secrets, one per role and rotated independently.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinSecrets {
-    /// For boards that only run tasks.
+    /// The secret for workers.
     pub worker: [u8; 16],
-    /// For boards that may manage.
+    /// The secret for managers.
     pub manager: [u8; 16],
 }
 

@@ -1,6 +1,6 @@
-//! Numbers of things, in words.
+//! Pluralized counts.
 
-/// A number and what it is of: `1 task`, `3 tasks`.
+/// Formats a count with its noun: `1 task`, `3 tasks`.
 pub fn counted(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

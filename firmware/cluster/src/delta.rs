@@ -1,16 +1,15 @@
-//! What became different in a list of things that have names: how boards are told of news without
-//! being told everything again.
+//! Map deltas, which update nodes without resending everything.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// The way from one list to the next.
+/// The difference between two maps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delta<K: Ord, V> {
-    /// What is new or different.
+    /// Added and changed entries.
     pub put: BTreeMap<K, V>,
-    /// What is gone.
+    /// Removed keys.
     pub gone: BTreeSet<K>,
 }
 
@@ -21,7 +20,7 @@ impl<K: Ord, V> Default for Delta<K, V> {
 }
 
 impl<K: Ord + Copy, V: Clone + PartialEq> Delta<K, V> {
-    /// What leads from one list to another.
+    /// Computes the delta between two maps.
     pub fn between(before: &BTreeMap<K, V>, after: &BTreeMap<K, V>) -> Self {
         let put = after.iter().filter(|(key, value)| before.get(key) != Some(value));
         let gone = before.keys().filter(|key| !after.contains_key(key));
@@ -31,7 +30,7 @@ impl<K: Ord + Copy, V: Clone + PartialEq> Delta<K, V> {
         }
     }
 
-    /// Makes the list before into the list after.
+    /// Applies the delta in place.
     pub fn apply(&self, list: &mut BTreeMap<K, V>) {
         list.retain(|key, _| !self.gone.contains(key));
         list.extend(self.put.iter().map(|(key, value)| (*key, value.clone())));

@@ -1,4 +1,4 @@
-//! Devices: what is plugged into a board or built into it, and what a container uses of that.
+//! Host devices and their mappings into containers.
 
 use std::{fmt, str::FromStr};
 
@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 /// because clients of the Docker API pass labels on and drop unknown fields.
 pub const DEVICES_LABEL: &str = "bramble.devices";
 
-/// What a container may do with a device unless that is said: read, write, and make its node.
+/// The default device permissions: read, write and `mknod`.
 const ACCESS: &str = "rwm";
 
-/// What every board has: the beginnings of their names below `/dev`. Boards do not tell of these, and a
-/// service that uses one goes anywhere.
+/// Name prefixes under `/dev` that exist on every node. They are not reported and do not constrain
+/// placement.
 const EVERYWHERE: &[&str] = &[
     "autofs",
     "btrfs-control",
@@ -40,49 +40,49 @@ const EVERYWHERE: &[&str] = &[
     "zero",
 ];
 
-/// A device that this board has and others may not have.
+/// A device that this node has and others may not have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BoardDevice {
-    /// Its path on this board, `/dev/ttyUSB0`.
+    /// Its path on this node, `/dev/ttyUSB0`.
     pub path: String,
-    /// Paths that it has on every board: `/dev/serial/by-id/…`.
+    /// Its stable aliases: `/dev/serial/by-id/…`.
     pub names: Vec<String>,
-    /// What it calls itself, if it is on USB.
+    /// Its USB identity, if any.
     pub usb: Option<UsbDevice>,
 }
 
-/// What a device on USB calls itself.
+/// The identity of a USB device.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct UsbDevice {
-    /// Who makes it.
+    /// The vendor ID.
     pub vendor: u16,
-    /// Which of his products it is.
+    /// The product ID.
     pub product: u16,
-    /// Which of them all; empty if it does not say, or if any will do.
+    /// The serial number; empty if there is none, or to match any.
     pub serial: String,
 }
 
 /// A device that a container uses: `/dev/ttyUSB0:/dev/zigbee`, `usb:10c4:ea60`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceUse {
-    /// Which.
+    /// The host device.
     pub source: DeviceSource,
-    /// Where it is in the container; empty is where it is on the board.
+    /// The container path; empty means the host path.
     pub target: String,
-    /// What may be done with it: some of `rwm`.
+    /// The permissions: a subset of `rwm`.
     pub access: String,
 }
 
 /// Which device a container uses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeviceSource {
-    /// What is at this path of its board, which may be a folder of devices.
+    /// A host path, which may be a directory of devices.
     Path(String),
-    /// What is plugged in and calls itself so.
+    /// The USB device with this identity.
     Usb(UsbDevice),
 }
 
-/// A text names no device.
+/// A device mapping is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "invalid device `{0}`: expected a form such as /dev/ttyUSB0, /dev/ttyUSB0:/dev/zigbee or \
@@ -91,10 +91,10 @@ pub enum DeviceSource {
 pub struct ParseDeviceError(String);
 
 impl BoardDevice {
-    /// Whether every board has a device at this path.
+    /// Whether every node has a device at this path.
     pub fn is_everywhere(path: &str) -> bool {
         let name = path.strip_prefix("/dev/").unwrap_or_default();
-        // `tty1` is a console of every board, `ttyUSB0` is not.
+        // `tty1` is a console of every node, `ttyUSB0` is not.
         let is_number = |rest: &str| rest.bytes().all(|byte| byte.is_ascii_digit());
         EVERYWHERE.iter().any(|known| name.strip_prefix(known).is_some_and(is_number))
     }
@@ -109,7 +109,7 @@ impl UsbDevice {
 }
 
 impl DeviceSource {
-    /// Its path on a board that has these devices; `None` if it is not there.
+    /// Its path on a node that has these devices; `None` if it is not there.
     pub fn find<'a>(&'a self, devices: &'a [BoardDevice]) -> Option<&'a str> {
         match self {
             Self::Path(path) => {
@@ -132,7 +132,7 @@ impl DeviceSource {
                 let is_it = |device: &&BoardDevice| {
                     device.usb.as_ref().is_some_and(|usb| wanted.is_met_by(usb))
                 };
-                // What it does, rather than the plain bus, which every device on USB has, too.
+                // Prefer the class device to the raw bus device that every USB device also has.
                 let is_bus = |device: &&BoardDevice| device.path.starts_with("/dev/bus/");
                 let found = devices.iter().filter(is_it);
                 found.min_by_key(|device| (is_bus(device), &device.path)).map(|it| it.path.as_str())
@@ -140,7 +140,7 @@ impl DeviceSource {
         }
     }
 
-    /// Whether a board that has these devices has it.
+    /// Whether it is available on a node with these devices.
     pub fn is_at(&self, devices: &[BoardDevice]) -> bool {
         self.find(devices).is_some()
     }
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_is_read_as_docker_writes_it_or_by_what_is_plugged_in() {
+    fn devices_parse_as_docker_paths_or_usb_ids() {
         let it = read("/dev/ttyUSB0").expect("a device");
         assert_eq!(
             (it.source.to_string().as_str(), &*it.target, &*it.access),
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stick_is_found_by_what_it_is_whatever_its_path() {
+    fn a_usb_device_is_found_by_id_at_any_path() {
         let bus = BoardDevice { path: "/dev/bus/usb/001/004".to_owned(), ..stick("", "7") };
         let devices = [bus, stick("/dev/ttyUSB1", "7"), stick("/dev/ttyUSB0", "8")];
         let find = |text: &str| {
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_every_board_has_is_everywhere() {
+    fn standard_devices_exist_on_every_node() {
         for path in [
             "/dev/null",
             "/dev/net/tun",

@@ -12,7 +12,7 @@ pub struct Digest([u8; 32]);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid digest `{text}`: expected sha256:<64 hexadecimal digits>")]
 pub struct ParseDigestError {
-    /// What was given.
+    /// The input.
     pub text: String,
 }
 
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_no_digest_is_refused() {
+    fn invalid_digests_are_rejected() {
         for text in ["", "sha256:", "sha256:zz", "md5:00", &format!("sha256:{}", "é".repeat(32))] {
             assert!(text.parse::<Digest>().is_err(), "{text}");
         }

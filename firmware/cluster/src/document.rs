@@ -6,10 +6,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::{DocumentId, Kind, Labels, Named, Timestamp, Version, limits};
 
-/// Bytes with a name that containers get as a file.
+/// A secret or config: named content that containers receive as a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Document {
-    /// Which document this is.
+    /// The document's ID.
     pub id: DocumentId,
     /// The entry that last changed it.
     pub version: Version,
@@ -17,86 +17,86 @@ pub struct Document {
     pub created_at: Timestamp,
     /// When it was last changed.
     pub updated_at: Timestamp,
-    /// What it is.
+    /// The spec.
     pub spec: DocumentSpec,
     /// The entry that last changed its content.
     pub revision: Version,
-    /// The content before, for services that go back to it.
+    /// The previous content, for service rollbacks.
     pub previous: Option<(Version, Content)>,
 }
 
-/// What a person wants of a document.
+/// The spec of a document.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DocumentSpec {
-    /// Whether it may be looked at.
+    /// Whether it is a secret or a config.
     pub kind: DocumentKind,
     /// Its name, unique among those of its kind.
     pub name: String,
     /// Labels on it.
     pub labels: Labels,
-    /// What is in it.
+    /// The content.
     pub content: Content,
     /// Whether templates in it are filled in (`{{.Node.Hostname}}`).
     pub has_templates: bool,
 }
 
-/// Whether a document may be looked at.
+/// Whether it is a secret or a config.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum DocumentKind {
-    /// It may not: only containers get it.
+    /// Readable only by containers.
     #[default]
     Secret,
-    /// It may.
+    /// Also readable through the API.
     Config,
 }
 
-/// What is in a document. It is shown to nobody by accident.
+/// Sensitive bytes, redacted in debug output.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Content(Arc<[u8]>);
 
-/// A document that a container gets.
+/// A secret or config mounted in a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DocumentFile {
-    /// Of which kind it is.
+    /// Whether it is a secret or a config.
     pub kind: DocumentKind,
-    /// Which.
+    /// The document's ID.
     pub id: DocumentId,
     /// Its name when the service was last changed.
     pub name: String,
-    /// Which of its contents. Another one is another specification, so that it is rolled out.
+    /// The content revision. It is part of the spec, so changing it starts a rollout.
     pub revision: Version,
-    /// The path in the container: absolute, or below where those of its kind are.
+    /// The container path: absolute, or relative to the kind's default directory.
     pub target: String,
-    /// Whose the file is.
+    /// The file's UID.
     pub user: u32,
-    /// Which group's.
+    /// The file's GID.
     pub group: u32,
     /// Its permission bits.
     pub mode: u32,
 }
 
-/// One content of a document.
+/// Identifies a revision of a secret or config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DocumentRevision {
-    /// Of which document.
+    /// The ID of the secret or config.
     pub id: DocumentId,
-    /// Which.
+    /// The content revision.
     pub revision: Version,
 }
 
-/// A document as the boards get it whose tasks need it.
+/// A secret or config as sent to the nodes whose tasks need it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedDocument {
-    /// What is in it.
+    /// The content.
     pub content: Content,
     /// Whether templates in it are filled in.
     pub has_templates: bool,
 }
 
 impl DocumentKind {
-    /// What it is called.
+    /// The object kind.
     pub const fn kind(self) -> Kind {
         match self {
             Self::Secret => Kind::Secret,
@@ -104,7 +104,7 @@ impl DocumentKind {
         }
     }
 
-    /// The folder in a container below which those of the kind are.
+    /// The default directory in a container.
     pub const fn folder(self) -> &'static str {
         match self {
             Self::Secret => "/run/secrets/",
@@ -112,7 +112,7 @@ impl DocumentKind {
         }
     }
 
-    /// How many bytes one may have.
+    /// The maximum size in bytes.
     pub const fn limit(self) -> usize {
         match self {
             Self::Secret => limits::SECRET_BYTES,
@@ -122,7 +122,7 @@ impl DocumentKind {
 }
 
 impl Document {
-    /// The content that a service was given. One that is too old to be kept is the newest.
+    /// The content at a revision. Falls back to the latest if that is no longer kept.
     pub fn content(&self, revision: Version) -> &Content {
         match &self.previous {
             Some((known, content)) if *known == revision => content,
@@ -146,7 +146,7 @@ impl DocumentFile {
         }
     }
 
-    /// Which content it has.
+    /// The content revision.
     pub const fn source(&self) -> DocumentRevision {
         DocumentRevision { id: self.id, revision: self.revision }
     }

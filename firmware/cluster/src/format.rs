@@ -1,25 +1,23 @@
-//! The encoding of everything that grows: objects, commands, assignments, what boards say to each
-//! other. Boards of different versions are members of one cluster, and a board may go back to the
-//! system that it had before, so both must read what the other wrote.
+//! The extensible encoding of objects, commands, assignments and peer messages. A cluster can mix
+//! versions and a node can roll back its OS, so old and new releases must read each other's data.
 //!
-//! A serde format in which a struct's fields are numbered by their place:
+//! It is a serde format that identifies struct fields by position:
 //!
 //! ```text
-//! struct  = fields: varint, bytes: varint, field, field, ...      (no bytes if there are no fields)
-//! enum    = variant: varint, what is in it
-//! the rest as postcard has it: varints, lengths before texts and lists, 0 or 1 before an option
+//! struct  = fields: varint, bytes: varint, field, field, ...   (no bytes if there are no fields)
+//! enum    = variant: varint, payload
+//! the rest as in postcard: varints, length-prefixed strings and lists, 0 or 1 before an option
 //! ```
 //!
-//! - **A new field is one line**, at the end of its struct. It needs no default: what was written
-//!   without it reads as the type's *zero* (`None`, `false`, 0, empty, the first variant), so a
-//!   field's zero must mean "as it was before the field existed".
-//! - Fields at the end that are zero are not written: as long as nobody uses a new field, old and new
-//!   boards write the same bytes.
-//! - Fields and variants are only ever appended; a test holds the bytes of those that are there.
+//! - **Add a field at the end of its struct.** It needs no default: an absent field decodes as the
+//!   type's *zero* (`None`, `false`, 0, empty, the first variant), so zero must mean the behaviour
+//!   from before the field existed.
+//! - Trailing zero fields are omitted, so old and new nodes write the same bytes until a new field
+//!   is used.
+//! - Fields and variants are append-only; a test pins the existing encodings.
 //!
-//! What a reader does with a field that it does not know is its choice: [`decode`] skips it, which is
-//! right for what boards tell of themselves; [`decode_whole`] refuses, which is right for what all
-//! must agree on. [`Vocabulary`] tells beforehand who would refuse what.
+//! [`decode`] skips unknown fields, which suits node descriptions. [`decode_whole`] rejects them,
+//! which suits replicated state. [`Vocabulary`] predicts which nodes would reject a value.
 
 mod decoder;
 mod encoder;
@@ -37,10 +35,10 @@ pub use self::{
 /// A value could not be encoded or decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
-    /// The bytes end too early, or say what cannot be.
+    /// The input is truncated or invalid.
     #[error("corrupt data: {0}")]
     Malformed(String),
-    /// They say something that this firmware has no word for.
+    /// The input has a field or variant that this firmware does not support.
     #[error("written by newer firmware: {0}")]
     Newer(String),
 }
@@ -75,7 +73,7 @@ fn try_encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, FormatError> 
     Ok(encoder.bytes)
 }
 
-/// What of the vocabulary a value makes use of.
+/// The fields and variants that a value uses.
 ///
 /// # Panics
 /// As [`encode`].
@@ -85,18 +83,18 @@ pub fn used<T: Serialize + ?Sized>(value: &T) -> Used {
     encoder.used.unwrap_or_default()
 }
 
-/// The value of some bytes. Fields that this firmware does not know are skipped.
+/// Decodes a value, skipping unknown fields.
 ///
 /// # Errors
-/// If the bytes are damaged, or hold a variant that this firmware does not know.
+/// If the input is corrupt or has an unknown variant.
 pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, FormatError> {
     Decoder::new(bytes, false).whole()
 }
 
-/// The value of some bytes, if this firmware knows everything that they say.
+/// Decodes a value strictly.
 ///
 /// # Errors
-/// If the bytes are damaged, or say something that this firmware does not know.
+/// If the input is corrupt or has an unknown field or variant.
 pub fn decode_whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, FormatError> {
     Decoder::new(bytes, true).whole()
 }
@@ -110,7 +108,7 @@ pub(crate) fn take_postcard<'a, T: Deserialize<'a>>(
     Decoder::new(bytes, true).take_postcard(field_counts)
 }
 
-/// For `#[serde(with = "...")]`: a value that grows, as bytes inside one that does not.
+/// For `#[serde(with = "...")]`: embeds an extensible value as bytes in a fixed format.
 macro_rules! embedded {
     ($(#[$doc:meta])* $name:ident, $decode:path) => {
         $(#[$doc])*
@@ -144,7 +142,7 @@ macro_rules! embedded {
 }
 
 embedded!(
-    /// Refuses what this firmware does not know; see [`decode_whole`].
+    /// Rejects unknown fields; see [`decode_whole`].
     embedded_whole,
     super::decode_whole
 );

@@ -1,4 +1,4 @@
-//! Guests: containers of no service, on networks that span the cluster.
+//! Guests: standalone containers attached to overlay networks.
 
 use std::net::IpAddr;
 
@@ -6,39 +6,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Address, ContainerId, NetworkId, NodeId, Version};
 
-/// One run of a container that is a board's own and on networks that span the cluster. The cluster gives it
-/// its addresses; whether and where it runs is its board's affair.
+/// One run of a standalone container on overlay networks. The cluster allocates its addresses; its
+/// node controls its life cycle.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Guest {
     /// This run. The next one has other addresses.
     pub id: ContainerId,
     /// The entry that last changed it.
     pub version: Version,
-    /// On which node.
+    /// Its node.
     pub node: NodeId,
     /// The container's own id, as Docker writes it.
     pub container: String,
-    /// The networks that it wants to be on.
+    /// The requested network attachments.
     pub places: Vec<GuestPlace>,
-    /// The addresses that it has there.
+    /// All its allocated addresses.
     pub addresses: Vec<Address>,
-    /// Why it cannot have those that it lacks; empty if it can.
+    /// The address allocation error, or empty.
     pub error: String,
 }
 
-/// A network that a guest wants to be on.
+/// A guest's requested network attachment.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GuestPlace {
-    /// Which.
+    /// The network's ID.
     pub network: NetworkId,
-    /// What others call the guest there: the container's name first.
+    /// Its DNS names on the network, container name first.
     pub names: Vec<String>,
-    /// The addresses that it asks for, one of each family at most; others are found.
+    /// The requested addresses, at most one per family. The rest are allocated.
     pub ips: Vec<IpAddr>,
 }
 
 impl Guest {
-    /// What people call its container.
+    /// The container's name.
     pub fn name(&self) -> &str {
         self.places.iter().find_map(|place| place.names.first()).map_or("", String::as_str)
     }

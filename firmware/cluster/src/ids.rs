@@ -11,7 +11,7 @@ const DIGITS: usize = 25;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid ID `{text}`: expected 25 characters of 0-9 and a-z")]
 pub struct ParseIdError {
-    /// What was given.
+    /// The input.
     pub text: String,
 }
 
@@ -26,7 +26,7 @@ macro_rules! id {
         pub struct $name(u128);
 
         impl $name {
-            /// An id of 128 bits that the caller drew at random.
+            /// Creates an ID from 128 random bits.
             pub const fn from_random(bits: u128) -> Self {
                 Self(bits)
             }
@@ -60,39 +60,39 @@ macro_rules! id {
 }
 
 id!(
-    /// Names a cluster for ever.
+    /// Identifies a cluster.
     ClusterId
 );
 id!(
-    /// Names a node. Drawn at a board's first boot; addresses and hostnames may change, this not.
+    /// Identifies a node. Generated at first boot; stable across address and hostname changes.
     NodeId
 );
 id!(
-    /// Names a service.
+    /// Identifies a service.
     ServiceId
 );
 id!(
-    /// Names a task.
+    /// Identifies a task.
     TaskId
 );
 
 id!(
-    /// Names a container on its board. That of a task has the task's id.
+    /// Identifies a container on its node. A task's container has the task's ID.
     ContainerId
 );
 
 id!(
-    /// Names an access.
+    /// Identifies client credentials.
     AccessId
 );
 
 id!(
-    /// Names a network.
+    /// Identifies a network.
     NetworkId
 );
 
 id!(
-    /// Names a document.
+    /// Identifies a secret or config.
     DocumentId
 );
 id!(
@@ -144,7 +144,7 @@ const fn mix(bits: u128) -> u128 {
     bits ^ (bits >> 64)
 }
 
-/// Twelve digits at a time: a processor divides 64 bits by itself, and 128 by a long routine.
+/// Encodes twelve digits at a time, because 64-bit division is native and 128-bit division is slow.
 fn encode(mut bits: u128) -> [u8; DIGITS] {
     const TWELVE_DIGITS: u128 = 36_u128.pow(12);
     let mut digits = [b'0'; DIGITS];
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_no_id_is_refused() {
+    fn invalid_ids_are_rejected() {
         for text in ["", "abc", "zzzzzzzzzzzzzzzzzzzzzzzzz", "AAAAAAAAAAAAAAAAAAAAAAAAA"] {
             assert!(text.parse::<TaskId>().is_err(), "{text}");
         }

@@ -11,14 +11,14 @@ use crate::{Digest, NodeId, Timestamp};
 pub struct Image {
     /// The digest of its manifest (or of its index, if it is for several platforms).
     pub digest: Digest,
-    /// The names that people gave it, in full form (`docker.io/library/whoami:latest`).
+    /// Its fully qualified names (`docker.io/library/whoami:latest`).
     pub names: BTreeSet<String>,
     /// The sum of its blobs' sizes, in bytes.
     pub size: u64,
     /// The nodes that have all of its blobs and hand them to others.
     pub holders: BTreeSet<NodeId>,
-    /// When a person last gave it a name, by loading or tagging it; zero if it only was fetched
-    /// from another board. Of two images with the same name, the name means the one named last.
+    /// When a user last loaded or tagged it; zero if it was only fetched from a peer. A name
+    /// resolves to the image that was tagged last.
     pub named_at: Timestamp,
 }
 
@@ -27,6 +27,6 @@ pub struct Image {
 pub struct ImageReference {
     /// The name as the person wrote it (`whoami`, `nginx:1.27`).
     pub name: String,
-    /// What the name meant when it was resolved; the node runs this and nothing else.
+    /// The digest that the name resolved to. Nodes run exactly this image.
     pub digest: Option<Digest>,
 }

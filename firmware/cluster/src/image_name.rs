@@ -1,14 +1,14 @@
-//! Names of images: as people write them, in full, and short again.
+//! Image references, in fully qualified and familiar form.
 
 use std::{fmt, str::FromStr};
 
 use crate::Digest;
 
-/// The registry that a name without one means.
+/// The default registry.
 const DEFAULT_REGISTRY: &str = "docker.io";
-/// The folder of that registry that a name without one means.
+/// The default namespace in that registry.
 const DEFAULT_FOLDER: &str = "library/";
-/// The tag that a name without one means.
+/// The default tag.
 const DEFAULT_TAG: &str = "latest";
 /// Bytes in a repository (registry and path), as the distribution specification has it.
 const REPOSITORY_BYTES: usize = 255;
@@ -27,7 +27,7 @@ pub struct ImageName {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid image reference `{text}`: {reason}")]
 pub struct ParseImageNameError {
-    /// What was given.
+    /// The input.
     pub text: String,
     /// What is wrong with it.
     pub reason: &'static str,
@@ -44,7 +44,7 @@ impl ImageName {
         self.tag.as_deref()
     }
 
-    /// The digest, if the name has one; it decides then, not the tag.
+    /// The digest, if any. It takes precedence over the tag.
     pub const fn digest(&self) -> Option<Digest> {
         self.digest
     }
@@ -57,7 +57,7 @@ impl ImageName {
         }
     }
 
-    /// The repository as people write it: `whoami`.
+    /// The repository in familiar form: `whoami`.
     pub fn familiar_repository(&self) -> &str {
         let Some(path) = self.repository.strip_prefix("docker.io/") else {
             return &self.repository;
@@ -68,7 +68,7 @@ impl ImageName {
         }
     }
 
-    /// The name without its digest, as people write it: `whoami:latest`.
+    /// The familiar name without its digest: `whoami:latest`.
     pub fn familiar(&self) -> String {
         match &self.tag {
             Some(tag) => format!("{}:{tag}", self.familiar_repository()),
@@ -137,7 +137,7 @@ fn parse(text: &str) -> Result<ImageName, &'static str> {
     Ok(ImageName { repository, tag, digest })
 }
 
-/// Whether the first part of a name is a registry rather than a folder of the default one.
+/// Whether a name's first component is a registry rather than a namespace.
 fn is_registry(part: &str) -> bool {
     let is_host = |byte: u8| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte);
     !part.is_empty()
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_no_name_is_refused() {
+    fn invalid_references_are_rejected() {
         let long = "a".repeat(300);
         for text in [
             "",
@@ -228,7 +228,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_parses_reads_back_as_itself(text in "[a-zA-Z0-9./:@_-]{0,40}") {
+        fn parsed_references_round_trip(text in "[a-zA-Z0-9./:@_-]{0,40}") {
             if let Ok(name) = text.parse::<ImageName>() {
                 prop_assert_eq!(name.to_string().parse::<ImageName>(), Ok(name.clone()));
                 prop_assert_eq!(name.familiar().parse::<ImageName>().map(|it| it.full()),

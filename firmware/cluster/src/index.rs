@@ -1,4 +1,4 @@
-//! What follows from the objects of a state, kept because looking it up would cost a walk over all tasks.
+//! Indexes derived from the state, which avoid scanning all tasks.
 
 mod buckets;
 
@@ -9,7 +9,7 @@ use imbl::OrdMap;
 use self::buckets::Buckets;
 use crate::{Address, NodeId, Resources, ServiceId, Slot, Task, TaskId};
 
-/// So many replicas' slots are in one bucket.
+/// Replica slots per bucket.
 const SLOTS: u32 = 64;
 
 /// A clone shares all of it.
@@ -42,18 +42,18 @@ impl Index {
         self.by_node.get(&node).iter().copied()
     }
 
-    /// What the tasks on a node that have not ended reserve of it.
+    /// The resources reserved by a node's non-terminal tasks.
     pub(crate) fn reserved_on(&self, node: NodeId) -> Resources {
         self.reserved.get(&node).copied().unwrap_or_default()
     }
 
-    /// Whether anybody has an address.
+    /// Whether an address is allocated.
     pub(crate) fn is_taken(&self, address: &Address) -> bool {
         let (first, last_byte) = split_address(address);
         self.addresses.get(&first).binary_search(&last_byte).is_ok()
     }
 
-    /// Follows a task that comes, changes or goes. What stays as it is stays shared.
+    /// Updates the indexes for an added, changed or removed task. Unchanged parts stay shared.
     pub(crate) fn follow(&mut self, before: Option<&Task>, after: Option<&Task>) {
         let slot = |task: &Task| {
             let (first, number) = split_slot(task.slot);
@@ -73,7 +73,7 @@ impl Index {
         }
     }
 
-    /// Follows somebody whose addresses change.
+    /// Replaces an object's addresses in the index.
     pub(crate) fn readdress(&mut self, before: &[Address], after: &[Address]) {
         self.addresses.replace(before.iter().map(split_address), after.iter().map(split_address));
     }

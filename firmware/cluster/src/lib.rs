@@ -1,40 +1,38 @@
-//! What is true: the nouns of a cluster, the commands that change them, and how a change applies.
+//! The replicated state: a cluster's objects, the commands that change them, and how those apply.
 //!
-//! This crate owns the replicated state. It decides nothing (that is `planner`) and touches nothing
-//! (no clock, randomness, I/O, threads): every manager applies the same entries in the same order
-//! and must end with the same bytes.
+//! This crate makes no decisions (see `planner`) and has no clock, randomness, I/O or threads:
+//! every manager applies the same entries in the same order and must end with the same bytes.
 //!
 //! # Terms
-//! - **board**: a machine. **node**: a board as a member of the cluster. Every node is one board.
-//! - **manager**: a node that votes in the consensus and holds the log; **worker**: one that does not.
-//! - **leader**: the manager that plans and dispatches. **founder**: the node that made the cluster.
-//! - **service**: what a person wants to run; **task**: one run of a service's container on one
-//!   node; **slot**: the place a task fills (a number for replicated services, a node for global
-//!   ones). A task is replaced in its slot, never restarted.
-//! - **entry**: what the log holds: commands and the instant they were proposed.
-//!   **command**: one change. **outcome**: what applying it answered.
-//! - **version**: the number of the entry that last changed an object; a command planned against an
+//! - **node**: a cluster member, called a **board** in some identifiers.
+//! - **manager**: a Raft voter, which holds the log; **worker**: any other node.
+//! - **leader**: the manager that plans and dispatches. **founder**: the node that bootstrapped the
+//!   cluster.
+//! - **service**: a desired workload; **task**: one run of its container on one node; **slot**: a
+//!   task's position (a number for replicated services, a node for global ones). A task is replaced
+//!   in its slot, never restarted.
+//! - **entry**: a log entry, with commands and their proposal time. **command**: one change.
+//!   **outcome**: the result of applying it.
+//! - **version**: the number of the entry that last changed an object. A command planned against an
 //!   older version is rejected as stale.
-//! - **assignment**: everything one node should have, with its **generation**; **report**: what a node
-//!   says of its tasks; **network map**: who is where, the same for all nodes.
-//! - **network**: what containers reach each other by; **address**: a container's, or a service's
-//!   *virtual* one, on a network; **endpoint**: how a service is reached: its virtual addresses and ports.
-//! - **guest**: a container of no service, on networks that span the cluster.
-//! - **document**: a *secret* or a *config*: bytes with a name that containers get as a file. Its
-//!   **revision** is the entry that last changed the bytes.
+//! - **assignment**: one node's desired state, with its **generation**; **report**: the status of a
+//!   node's tasks; **network map**: the routing and DNS data shared by all nodes.
+//! - **address**: a container's IP or a service's virtual IP on a **network**; **endpoint**: a
+//!   service's virtual IPs and ports.
+//! - **guest**: a standalone container attached to overlay networks.
+//! - **document**: a secret or config. Its **revision** is the entry that last changed its content.
 //! - **volume**: one data set on one node, which outlives the services that are **bound** to it.
-//! - **device**: a file below `/dev` that one board has and others may not have.
-//! - **authority**: signs the certificates by which nodes know each other. It can be replaced; the *former*
-//!   ones are trusted until no node needs them any more.
-//! - **access**: the right of a computer that is no board to use the API.
-//! - **image**: named by the digest of its manifest; **holder**: a node that has all its blobs.
+//! - **device**: a file under `/dev` that only some nodes have.
+//! - **authority**: the CA that signs node certificates. After a rotation, *former* CAs are trusted
+//!   until no node needs them.
+//! - **access**: the credentials of an API client.
+//! - **image**: identified by its manifest digest; **holder**: a node that has all its blobs.
 //!
 //! # Invariants
 //! - [`ClusterState::apply`] never panics and is a function of the state and the entry alone.
 //! - A task's state only moves forward along [`TaskState`]'s order.
 //! - Every collection that input can grow has a limit in [`limits`].
-//! - Everything here is written in the encoding of [`mod@format`], whose fields and variants are only ever
-//!   appended.
+//! - All types are encoded with [`mod@format`], so fields and variants are append-only.
 
 #![forbid(unsafe_code)]
 

@@ -2,12 +2,12 @@
 
 /// Nodes in a cluster.
 pub const NODES: usize = 2_000;
-/// Removed nodes that are remembered and refused; the longest removed are forgotten first (their
-/// certificates have run out by then).
+/// Removed nodes on the deny list. The oldest are dropped first; their certificates have expired by
+/// then.
 pub const REMOVED_NODES: usize = 1_024;
 /// Addresses of one node.
 pub const NODE_ADDRESSES: usize = 32;
-/// Devices that a node tells of.
+/// Devices that a node reports.
 pub const NODE_DEVICES: usize = 512;
 /// Devices that a container uses.
 pub const DEVICES: usize = 64;
@@ -28,7 +28,7 @@ pub const SECRET_BYTES: usize = 500 * 1_024;
 /// Bytes in a config (Docker's limit).
 pub const CONFIG_BYTES: usize = 1_000 * 1_024;
 /// Bytes in all secrets and configs: every manager keeps them in memory and in each snapshot, and a
-/// board may be told all at once.
+/// node may be told all at once.
 pub const DOCUMENTS_BYTES: usize = 10 * 1_024 * 1_024;
 /// Revisions that a stack keeps.
 pub const STACK_REVISIONS: usize = 10;
@@ -36,25 +36,25 @@ pub const STACK_REVISIONS: usize = 10;
 pub const STACK_REVISION_BYTES: usize = 4 * 1_024 * 1_024;
 /// Bytes in the revisions of all stacks, which every manager keeps in memory.
 pub const STACKS_BYTES: usize = 16 * 1_024 * 1_024;
-/// Bytes of what a service logs in to its registry with: clouds' tokens have some thousands.
+/// Bytes in a service's registry credentials. Cloud providers' tokens take several kilobytes.
 pub const LOGIN_BYTES: usize = 32 * 1_024;
-/// Accesses to a cluster: every board knows all of them.
+/// Client credentials in a cluster. Every node stores all of them.
 pub const ACCESSES: usize = 256;
-/// Containers of boards' own that are on networks of the cluster.
+/// Standalone containers on overlay networks.
 pub const GUESTS: usize = 5_000;
 /// Networks that one of them is on.
 pub const GUEST_PLACES: usize = 64;
 /// Names that it has on one of them.
 pub const GUEST_NAMES: usize = 64;
-/// Authorities before the present one that boards may still know.
+/// Previous CAs that nodes may still rely on.
 pub const FORMER_AUTHORITIES: usize = 4;
 /// Bytes in a certificate, or a private key, of an authority.
 pub const AUTHORITY_BYTES: usize = 8 * 1_024;
 /// Networks in a cluster.
 pub const NETWORKS: usize = 1_000;
-/// How many bits the addresses of the ingress network share at most: every board and task has one.
+/// The longest prefix of the ingress network, which needs an address for every node and task.
 pub const INGRESS_PREFIX: u8 = 22;
-/// The number of a board at most: it is a part of the board's address among the others.
+/// The highest node number. The number is part of the node's mesh address.
 pub const NODE_NUMBER: u16 = 2_000;
 /// Replicas of one service.
 pub const REPLICAS: u32 = 1_000;
@@ -94,18 +94,18 @@ pub const OPERATION_MESSAGES: usize = 100;
 pub const REPORTS: usize = 10_000;
 /// The least memory that a container may be limited to (Docker's limit).
 pub const MEMORY_BYTES_MIN: u64 = 4 * 1_024 * 1_024;
-/// The least processor time that a container may be limited to, in billionths of a core.
+/// The least CPU time that a container may be limited to, in billionths of a core.
 pub const NANO_CPUS_MIN: u64 = 1_000_000;
 /// The longest time in a specification, in seconds: a year.
 pub const SECONDS: u64 = 366 * 24 * 3_600;
 /// Commands in one entry.
 pub const COMMANDS: usize = 10_000;
-/// Ended tasks of a slot that are kept unless the cluster says otherwise.
+/// The default number of terminal tasks retained per slot.
 pub const TASK_HISTORY_DEFAULT: u32 = 5;
-/// Ended tasks of a slot that may be kept at most.
+/// The maximum number of terminal tasks retained per slot.
 pub const TASK_HISTORY: u32 = 100;
 
-/// Cuts a message that is over the limit, between two characters.
+/// Truncates a message to the limit at a character boundary.
 pub(crate) fn bounded(text: &str) -> &str {
     &text[..text.floor_char_boundary(MESSAGE_BYTES)]
 }

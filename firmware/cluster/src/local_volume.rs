@@ -1,7 +1,7 @@
 //! Where replicas last ran with local volumes. Used only until the cluster tracks volumes.
 //!
-//! A local volume is a volume with a name that is no share of another machine. Binds, memory and
-//! volumes without a name hold nothing that the next task of a slot would look for.
+//! A local volume is a named volume that is not a network share. Bind mounts, tmpfs and anonymous
+//! volumes are not considered to hold data for a slot's next task.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,10 +10,10 @@ use crate::{
     Version,
 };
 
-/// The label of a service that says whether its tasks may start without the data of their local
-/// volumes where that is out of reach: `leave`, or `keep` as without it.
+/// The service label that lets tasks start without their local volumes when those are unreachable:
+/// `leave`, or `keep` (the default).
 ///
-/// It is no part of what the tasks run, so that changing it restarts nothing.
+/// It is not part of the task spec, so changing it restarts nothing.
 pub const VOLUME_LABEL: &str = "bramble.volume";
 
 /// Where the local volumes of a replica are.
@@ -25,7 +25,7 @@ pub struct VolumePlace {
     pub created: Version,
 }
 
-/// The file systems of other machines: what is on one is the same from every board.
+/// Network file systems, whose contents are the same on every node.
 const SHARES: &[&str] = &["nfs", "nfs4", "cifs", "smb3", "ceph"];
 
 /// Whether a volume with these options is a share.
@@ -49,7 +49,7 @@ impl TaskSpec {
         })
     }
 
-    /// Says that a task waits for a node, because its local volume is there.
+    /// The status message of a task that waits for the node with its local volume.
     pub fn waits_for(&self, node: &Node, reason: &str) -> String {
         let (name, volume) = (&node.description.hostname, self.local_volume().unwrap_or_default());
         format!("waits for {name}, which has its volume {volume}: {reason}")
@@ -57,7 +57,7 @@ impl TaskSpec {
 }
 
 impl ServiceSpec {
-    /// Whether its owner lets its tasks leave their local volumes.
+    /// Whether its tasks may start without their local volumes.
     pub fn may_leave_volumes(&self) -> bool {
         self.labels.get(VOLUME_LABEL).is_some_and(|value| value == "leave")
     }
@@ -82,7 +82,7 @@ impl ClusterState {
         let (Slot::Replica(_), Some(node)) = (task.slot, task.node) else { return };
         let Some(service) = self.service(task.service) else { return };
         let place = VolumePlace { node, created: task.created };
-        // What a lost board says when it returns may be older than what ran elsewhere since.
+        // A returning node's report may predate a task that has since run elsewhere.
         let is_news =
             service.volumes.get(&task.slot).is_none_or(|known| known.created < place.created);
         if has_run && is_news && task.spec.local_volume().is_some() {
@@ -99,7 +99,7 @@ mod tests {
     use crate::Mount;
 
     #[test]
-    fn a_share_is_no_local_volume_and_a_disk_is_one() {
+    fn disks_are_local_volumes_but_shares_are_not() {
         let is_local = |kind: &str| {
             let (name, labels) = ("films".to_owned(), Labels::new());
             let options = Labels::from([("type".to_owned(), kind.to_owned())]);

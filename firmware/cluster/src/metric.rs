@@ -1,34 +1,34 @@
-//! Metrics: what is counted and measured, by the names under which others look for it. They are read when
-//! somebody asks, and kept nowhere.
+//! Prometheus metrics under their conventional names. They are collected on request and never
+//! stored.
 
 use serde::{Deserialize, Serialize};
 
-/// Numbers of one kind, each of something else.
+/// A metric family.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Metric {
     /// `node_load1`
     pub name: String,
-    /// What the numbers are.
+    /// The help text.
     pub help: String,
-    /// How they behave.
+    /// The metric type.
     pub kind: MetricKind,
-    /// The numbers.
+    /// The samples.
     pub samples: Vec<Sample>,
 }
 
-/// How the numbers of a metric behave.
+/// The metric type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MetricKind {
-    /// They only grow, until what is counted begins anew.
+    /// Increases monotonically until its source restarts.
     Counter,
-    /// They are as they are now.
+    /// A current value.
     Gauge,
-    /// As its name is used by others, it says the wrong thing of them.
+    /// A value whose conventional name implies the wrong type.
     Untyped,
 }
 
-/// One number, and what it is of.
+/// A value with its labels.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
     /// Names and values.
@@ -38,17 +38,17 @@ pub struct Sample {
 }
 
 impl Metric {
-    /// Numbers that only grow.
+    /// Creates a counter.
     pub fn counter(name: impl Into<String>, help: &str) -> Self {
         Self::new(name.into(), help, MetricKind::Counter)
     }
 
-    /// Numbers as they are now.
+    /// Creates a gauge.
     pub fn gauge(name: impl Into<String>, help: &str) -> Self {
         Self::new(name.into(), help, MetricKind::Gauge)
     }
 
-    /// Numbers as they are now, under a name that says that they only grow.
+    /// Creates an untyped metric, for a gauge that is named like a counter.
     pub fn untyped(name: impl Into<String>, help: &str) -> Self {
         Self::new(name.into(), help, MetricKind::Untyped)
     }
@@ -57,13 +57,13 @@ impl Metric {
         Self { name, help: help.to_owned(), kind, samples: Vec::new() }
     }
 
-    /// Adds a number.
+    /// Adds a sample.
     pub fn add(&mut self, labels: &[(&str, &str)], value: f64) {
         let labels = labels.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         self.samples.push(Sample { labels: labels.collect(), value });
     }
 
-    /// The same with one number more.
+    /// Returns the metric with a sample added.
     #[must_use]
     pub fn with(mut self, labels: &[(&str, &str)], value: f64) -> Self {
         self.add(labels, value);
@@ -71,7 +71,7 @@ impl Metric {
     }
 }
 
-/// A whole number, as metrics have it.
+/// Converts an integer to a sample value.
 #[expect(clippy::cast_precision_loss, reason = "whoever reads metrics has no other numbers")]
 pub const fn whole(number: u64) -> f64 {
     number as f64

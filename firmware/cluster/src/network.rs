@@ -1,4 +1,4 @@
-//! Networks: what containers reach each other by, on whichever boards they are.
+//! Cluster-wide container networks.
 
 use std::{cmp::Ordering, collections::BTreeMap, net::IpAddr};
 
@@ -6,71 +6,70 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Kind, Labels, Named, NetworkId, Subnet, Timestamp, Version, limits};
 
-/// The name of the network that every container has an address on, unless it asks for its board's
-/// network or for none: published ports and the way out of the cluster lead through it.
+/// The name of the network that carries published ports and egress traffic. Every container is on
+/// it, except with `host` or `none` networking.
 pub const INGRESS: &str = "ingress";
-/// The option of a network whose traffic between boards is encrypted.
+/// The option of a network whose traffic between nodes is encrypted.
 pub const ENCRYPTED_OPTION: &str = "encrypted";
 
-/// What containers on it reach each other by. Containers of different networks do not.
+/// A container network, isolated from other networks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Network {
-    /// Which network this is.
+    /// The network's ID.
     pub id: NetworkId,
     /// The entry that last changed it.
     pub version: Version,
     /// When it was created.
     pub created_at: Timestamp,
-    /// What is wanted.
+    /// The spec.
     pub spec: NetworkSpec,
-    /// The addresses that it was given: one subnet, or one of each family. None until the leader has
-    /// found some.
+    /// Its subnets, at most one per family. Empty until the leader allocates them.
     pub subnets: Vec<Subnet>,
 }
 
-/// What a person wants of a network.
+/// The spec of a network.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkSpec {
     /// Its name, unique in the cluster.
     pub name: String,
     /// Labels on it.
     pub labels: Labels,
-    /// Whether its containers have no way out of the cluster by it.
+    /// Whether it has no egress.
     pub is_internal: bool,
-    /// Whether containers of no service may be attached.
+    /// Whether standalone containers may attach.
     pub is_attachable: bool,
-    /// Whether it is the one that published ports lead through.
+    /// Whether it is the ingress network, which carries published ports.
     pub is_ingress: bool,
     /// Whether it has IPv6 addresses too.
     pub has_ipv6: bool,
     /// The driver's options.
     pub options: Labels,
-    /// The addresses that are asked for; without any, they are found.
+    /// The requested subnets; allocated automatically if empty.
     pub subnets: Vec<SubnetSpec>,
-    /// What joins its containers.
+    /// The network driver.
     pub driver: NetworkDriver,
 }
 
-/// What joins the containers of a network.
+/// The network driver.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NetworkDriver {
-    /// The mesh of the boards.
+    /// The overlay mesh between nodes.
     #[default]
     Mesh,
-    /// The home's own network: each container is a device there, with a hardware address of its own.
+    /// Attaches each container to the LAN with its own MAC address.
     Macvlan,
-    /// The same with the board's hardware address, as Wi-Fi wants it.
+    /// Attaches containers to the LAN with the node's MAC address, as Wi-Fi requires.
     Ipvlan,
 }
 
-/// Addresses that a person wants for a network.
+/// The IPAM configuration of a subnet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubnetSpec {
     /// The subnet.
     pub subnet: Subnet,
     /// The part of it that containers get addresses from; `None` is all of it.
     pub range: Option<Subnet>,
-    /// An address that is left free, as people write one down for the gateway.
+    /// The gateway address, which is never allocated.
     pub gateway: Option<IpAddr>,
     /// Addresses that are never allocated, by name: Docker's auxiliary addresses.
     #[serde(default)]
@@ -104,32 +103,31 @@ impl PartialOrd for Address {
 }
 
 impl NetworkDriver {
-    /// Whether containers get addresses of the network that the boards are on. The mesh and published
-    /// ports know nothing of these.
+    /// Whether containers get LAN addresses, which the mesh and published ports do not use.
     pub fn is_home(self) -> bool {
         self != Self::Mesh
     }
 }
 
 impl Network {
-    /// The subnet that an address of the network is of.
+    /// The subnet that contains an address.
     pub fn subnet_of(&self, ip: IpAddr) -> Option<Subnet> {
         self.subnets.iter().copied().find(|subnet| subnet.contains(ip))
     }
 
-    /// What a person asked for with one of its subnets.
+    /// The requested configuration of a subnet.
     pub fn asked(&self, subnet: Subnet) -> Option<&SubnetSpec> {
         self.spec.subnets.iter().find(|asked| asked.subnet == subnet)
     }
 
-    /// The address that containers may take for a gateway: nobody has it.
+    /// The gateway address, which is never allocated.
     pub fn gateway(&self, subnet: Subnet) -> Option<IpAddr> {
         self.asked(subnet).and_then(|asked| asked.gateway).or_else(|| subnet.address(1))
     }
 }
 
 impl NetworkSpec {
-    /// Whether what passes between boards on it is encrypted.
+    /// Whether its traffic between nodes is encrypted.
     pub fn is_encrypted(&self) -> bool {
         self.options.contains_key(ENCRYPTED_OPTION)
     }

@@ -1,7 +1,7 @@
-//! The map of the cluster's network: who is where, which name means whom, and who may come in.
+//! The network map: addresses, DNS names and credentials.
 //!
-//! All boards have the same one. Workers hold no log, yet answer names, forward connections and let
-//! people's computers in: they do it by this map. It is sent whole once, and then as changes.
+//! All nodes have the same map. Workers have no log, so they rely on it to serve DNS, forward
+//! connections and authenticate clients. It is sent in full once, then as deltas.
 
 use std::{
     borrow::Cow,
@@ -18,33 +18,33 @@ use crate::{
     TunnelKey, Volume, VolumeId, VolumeSurvey,
 };
 
-/// Who is where, and which name means whom.
+/// The cluster's routing and service discovery data.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkMap {
-    /// Which map this is; a board takes no older one.
+    /// The generation. A node rejects older maps.
     pub generation: Generation,
-    /// The boards.
+    /// The nodes.
     pub boards: BTreeMap<NodeId, MappedBoard>,
-    /// The services, by what people call them.
+    /// The service names.
     pub services: BTreeMap<ServiceId, String>,
     /// The tasks that run.
     pub tasks: BTreeMap<TaskId, MappedTask>,
-    /// The accesses to the API.
+    /// The client credentials.
     pub accesses: Accesses,
     /// The networks.
     pub networks: BTreeMap<NetworkId, MappedNetwork>,
     /// How services are reached.
     pub endpoints: BTreeMap<ServiceId, MappedEndpoint>,
-    /// The address in the home that always one board has.
+    /// The floating IP on the LAN, held by one live node at a time; none by default.
     pub shared_address: Option<IpAddr>,
-    /// The containers of boards' own that are on networks of the cluster.
+    /// The standalone containers on overlay networks.
     pub guests: BTreeMap<ContainerId, MappedGuest>,
-    /// Who signs the boards' certificates; `None` as long as the cluster has had one authority alone.
+    /// The CA; `None` if it was never rotated.
     pub authority: Option<MappedAuthority>,
     /// The images that each service runs, and that it ran before its last update.
     pub images: BTreeMap<ServiceId, BTreeSet<Digest>>,
-    /// The nodes of the cluster, those that left among them, and the digest of each one's key: no other may
-    /// speak to boards, whatever certificate it has.
+    /// The key digest of every member, including those that left. Any other peer is rejected,
+    /// whatever its certificate.
     pub members: BTreeMap<NodeId, Digest>,
     /// See [`crate::ClusterSpec::key`].
     pub key: Option<BoardKey>,
@@ -56,16 +56,16 @@ pub struct NetworkMap {
     pub ingress: Option<Arc<crate::MappedIngress>>,
 }
 
-/// Where a board is.
+/// Where a node is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedBoard {
     /// Its host name.
     pub hostname: String,
-    /// Where other boards reach it, most useful first.
+    /// Where other nodes reach it, most useful first.
     pub addresses: Vec<SocketAddr>,
-    /// Whether it is there.
+    /// Whether it is ready.
     pub is_ready: bool,
-    /// Its number among the boards, from 1; 0 if it has none yet.
+    /// Its number among the nodes, from 1; 0 if it has none yet.
     pub number: u16,
     /// Its address on the ingress network.
     pub ip: Option<IpAddr>,
@@ -73,42 +73,42 @@ pub struct MappedBoard {
     pub tunnel_key: Option<TunnelKey>,
 }
 
-/// What a network is, for those who answer names and forward connections.
+/// A network, as needed for DNS and forwarding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedNetwork {
     /// Its name.
     pub name: String,
     /// Its addresses.
     pub subnets: Vec<Subnet>,
-    /// Whether it is the one that published ports lead through.
+    /// Whether it is the ingress network, which carries published ports.
     pub is_ingress: bool,
-    /// Whether what passes between boards on it is encrypted.
+    /// Whether its traffic between nodes is encrypted.
     pub is_encrypted: bool,
-    /// What joins its containers.
+    /// The network driver.
     pub driver: NetworkDriver,
 }
 
 /// How a service is reached.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedEndpoint {
-    /// Its virtual addresses.
+    /// Its virtual IPs.
     pub addresses: Vec<Address>,
     /// Its published ports.
     pub ports: Vec<PortConfig>,
-    /// The networks that it is on, and its further names there.
+    /// Its networks, with its aliases on each.
     pub names: BTreeMap<NetworkId, Vec<String>>,
-    /// Whether a client stays with the task that it came to first.
+    /// Whether session affinity is enabled.
     pub has_affinity: bool,
 }
 
 /// Where a task runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedTask {
-    /// Of which service.
+    /// The service's ID.
     pub service: ServiceId,
-    /// Which place it fills there.
+    /// Its replica slot.
     pub slot: Slot,
-    /// On which board.
+    /// Its node.
     pub node: NodeId,
     /// Its addresses.
     pub addresses: Vec<Address>,
@@ -118,62 +118,62 @@ pub struct MappedTask {
     pub hostname: String,
 }
 
-/// What boards should have certificates of, and trust.
+/// The CA that nodes should trust and have certificates from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedAuthority {
     /// The SHA-256 of the authority's certificate.
     pub digest: Digest,
-    /// How many former authorities are trusted all the same.
+    /// The number of previous CAs that are still trusted.
     pub former: u32,
 }
 
-/// Where a container of a board's own is.
+/// A standalone container on overlay networks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedGuest {
-    /// On which board.
+    /// Its node.
     pub node: NodeId,
-    /// Its places on networks of the cluster.
+    /// Its network attachments.
     pub places: Vec<Attachment>,
-    /// What others call it there.
+    /// Its DNS names on each network.
     pub names: BTreeMap<NetworkId, Vec<String>>,
-    /// Why it lacks some of its places; empty if it does not.
+    /// The address allocation error, or empty.
     pub error: String,
-    /// Whether its board is there.
+    /// Whether its node is up.
     pub is_there: bool,
 }
 
-/// The way from one map to the next.
+/// A delta between two network maps.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkMapChange {
-    /// The map that it changes; `None` if it is everything.
+    /// The base generation; `None` for a full map.
     pub from: Option<Generation>,
-    /// The map that it leads to.
+    /// The resulting generation.
     pub to: Generation,
-    /// Of the boards.
+    /// Node changes.
     pub boards: Delta<NodeId, MappedBoard>,
-    /// Of the services.
+    /// Service changes.
     pub services: Delta<ServiceId, String>,
-    /// Of the tasks.
+    /// Task changes.
     pub tasks: Delta<TaskId, MappedTask>,
-    /// Of the accesses.
+    /// Client credential changes.
     pub accesses: Delta<AccessId, Access>,
-    /// Of the networks.
+    /// Network changes.
     pub networks: Delta<NetworkId, MappedNetwork>,
-    /// Of how services are reached.
+    /// Endpoint changes.
     pub endpoints: Delta<ServiceId, MappedEndpoint>,
-    /// The new address that boards share, or that they share none any more; `None` if that is as it was.
+    /// The new floating IP or its removal; `None` if unchanged.
     pub shared_address: Option<Option<IpAddr>>,
-    /// Of the containers of boards' own.
+    /// Standalone container changes.
     pub guests: Delta<ContainerId, MappedGuest>,
-    /// Who signs the boards' certificates by now; `None` if that is as it was.
+    /// The new CA; `None` if unchanged.
     pub authority: Option<MappedAuthority>,
-    /// Of the services' images.
+    /// Changes to the services' images.
     pub images: Delta<ServiceId, BTreeSet<Digest>>,
-    /// Of the nodes.
+    /// Membership changes.
     pub members: Delta<NodeId, Digest>,
-    /// The key that lets boards in by now; `None` if that is as it was.
+    /// The new cluster key; `None` if unchanged.
     pub key: Option<BoardKey>,
-    /// Of the volumes.
+    /// Volume changes.
     pub volumes: Delta<VolumeId, Arc<Volume>>,
     /// The new survey; `None` if it is unchanged.
     pub survey: Option<Option<Arc<VolumeSurvey>>>,
@@ -188,7 +188,7 @@ impl NetworkMap {
     /// The key in `images` for those of stored stack revisions.
     pub const REVISION_IMAGES: ServiceId = ServiceId::from_random(u128::MAX - 1);
 
-    /// What leads from the map before, or from nothing, to this one.
+    /// Computes the delta from `before`, or a full map if it is `None`.
     pub fn change_from(&self, before: Option<&Self>) -> NetworkMapChange {
         let nothing = Self::default();
         let from = before.map(|before| before.generation);
@@ -215,7 +215,7 @@ impl NetworkMap {
         }
     }
 
-    /// The map that a change leads to; `None` if it is a change of another one.
+    /// Applies a delta. Returns `None` if its base is another generation.
     #[must_use]
     pub fn changed(&self, change: &NetworkMapChange) -> Option<Self> {
         let mut map = match change.from {
@@ -242,7 +242,7 @@ impl NetworkMap {
         Some(map)
     }
 
-    /// The map without the networks of the home: what the mesh is made from.
+    /// The map without macvlan and ipvlan networks, from which the mesh is configured.
     pub fn of_mesh(&self) -> Cow<'_, Self> {
         let is_home = |id: &NetworkId| self.networks.get(id).is_some_and(|it| it.driver.is_home());
         if !self.networks.keys().any(is_home) {
@@ -256,7 +256,7 @@ impl NetworkMap {
         Cow::Owned(map)
     }
 
-    /// Who has which address of the cluster's networks, by board: tasks, and containers of boards' own.
+    /// The address and node of every task and standalone container.
     pub fn residents(&self) -> impl Iterator<Item = (NodeId, Address)> {
         let tasks = self
             .tasks
@@ -271,7 +271,7 @@ impl NetworkMap {
 }
 
 impl NetworkMapChange {
-    /// Whether it leads to the same places, names and accesses.
+    /// Whether the delta changes nothing but the generation.
     pub fn is_empty(&self) -> bool {
         *self == Self { from: self.from, to: self.to, ..Self::default() }
     }
@@ -283,7 +283,7 @@ mod tests {
     use crate::format;
 
     #[test]
-    fn boards_hear_that_an_address_is_shared_and_that_it_no_longer_is() {
+    fn deltas_set_and_clear_the_floating_ip() {
         let map = |version, shared: Option<[u8; 4]>| NetworkMap {
             generation: Generation { term: 1, version: crate::Version(version) },
             shared_address: shared.map(IpAddr::from),
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn boards_hear_of_a_service_whose_images_alone_changed() {
+    fn deltas_include_image_only_changes() {
         let before = NetworkMap::default();
         let images = BTreeSet::from([Digest::from_bytes([1; 32])]);
         let after = NetworkMap {

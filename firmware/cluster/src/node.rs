@@ -1,4 +1,4 @@
-//! Nodes: the boards that are members.
+//! Nodes: the members of a cluster.
 
 use std::{
     collections::BTreeMap,
@@ -12,13 +12,13 @@ use crate::{
     format::{Unknown, Used, Vocabulary},
 };
 
-/// Names and values that people attach to things.
+/// Key-value metadata.
 pub type Labels = BTreeMap<String, String>;
 
-/// A board that is a member of the cluster.
+/// A cluster member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// Which node this is.
+    /// The node's ID.
     pub id: NodeId,
     /// The entry that last changed it.
     pub version: Version,
@@ -26,23 +26,21 @@ pub struct Node {
     pub created_at: Timestamp,
     /// When it was last changed.
     pub updated_at: Timestamp,
-    /// What people want of it.
+    /// Its spec.
     pub spec: NodeSpec,
-    /// What it said of itself.
+    /// Its self-reported description.
     pub description: NodeDescription,
-    /// What it is in the consensus now.
+    /// Its current Raft role.
     pub role: Role,
-    /// Whether it is there.
+    /// The node's liveness.
     pub status: NodeStatus,
     /// The SHA-256 of its public key; see [`crate::NodeAdmission::key`].
     pub key: Digest,
-    /// Its number among the nodes, from 1, which its address among them follows from; 0 until the leader
-    /// has given it one.
+    /// Its 1-based number, which determines its mesh address; 0 until the leader allocates one.
     pub number: u16,
-    /// Whether its board left the cluster for good. It is listed, and down, until it is removed.
+    /// Whether it has left the cluster. It is listed as down until it is removed.
     pub has_left: bool,
-    /// The entry that last changed what people want of it. What else becomes of it meanwhile makes no
-    /// wish of theirs stale.
+    /// The entry that last changed its spec. Other changes do not make a spec update stale.
     pub wanted_since: Version,
 }
 
@@ -52,7 +50,8 @@ impl Node {
         !self.description.engine_labels.contains_key(DISKLESS_LABEL)
     }
 
-    /// What its firmware would not understand, if it is there: nothing is agreed on without it then.
+    /// A used field or variant that the node does not support, which blocks the proposal. Only
+    /// ready nodes count.
     pub fn lacks(&self, used: &Used) -> Option<Unknown> {
         let understands = &self.description.understands;
         let is_asked = self.status.state == NodeState::Ready && !understands.is_empty();
@@ -63,13 +62,13 @@ impl Node {
 /// The label of a node that was drained for an update of its system, and is to be activated after it.
 pub const DRAINED_LABEL: &str = "bramble.os-update";
 
-/// The label of a board's engine by which it tells what is wrong with it.
+/// The engine label with a node's health warnings.
 pub const PROBLEMS_LABEL: &str = "board.problems";
 
 /// The engine label of an appliance that runs from memory, without its data partition.
 pub const DISKLESS_LABEL: &str = "board.diskless";
 
-/// What people want of a node.
+/// The spec of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeSpec {
     /// Labels for placement, `node.labels.*` in a constraint.
@@ -78,7 +77,7 @@ pub struct NodeSpec {
     pub availability: Availability,
     /// The role that a person pinned; `None` leaves the choice to the planner.
     pub role: Option<Role>,
-    /// What people call it, beside its host name. Nothing goes by it.
+    /// A display name in addition to the host name. It is not used for lookups.
     pub name: String,
 }
 
@@ -90,11 +89,11 @@ pub enum Availability {
     Active,
     /// Keeps its tasks and takes no more.
     Pause,
-    /// Gives its tasks away.
+    /// Its tasks are moved to other nodes.
     Drain,
 }
 
-/// What a node is in the consensus.
+/// A node's Raft role.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Role {
     /// Runs tasks, holds no log.
@@ -104,31 +103,30 @@ pub enum Role {
     Manager,
 }
 
-/// What a node says of itself when it opens a session.
+/// The description that a node reports when it opens a session.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeDescription {
     /// Its host name.
     pub hostname: String,
-    /// What it runs binaries for.
+    /// Its OS and architecture.
     pub platform: Platform,
-    /// What it has.
+    /// Its CPU and memory capacity.
     pub resources: Resources,
     /// The firmware's version.
     pub engine_version: String,
     /// Labels from its configuration file, `engine.labels.*` in a constraint.
     pub engine_labels: Labels,
-    /// Where other boards reach it (port 7420), most useful first. Discovered, never identity.
+    /// Where other nodes reach it (port 7420), most useful first. Discovered, never identity.
     pub addresses: Vec<SocketAddr>,
-    /// What its firmware has words for.
+    /// Its firmware's schema capabilities.
     pub understands: Vocabulary,
-    /// The networks that it is on by itself: no network of the cluster may have the same addresses.
+    /// Its host subnets, which cluster networks must not overlap.
     pub networks: Vec<Subnet>,
-    /// By what others know its end of encrypted networks; `None` if its kernel has no WireGuard.
+    /// Its WireGuard public key; `None` if its kernel lacks WireGuard.
     pub tunnel_key: Option<TunnelKey>,
     /// The devices that it has and others may not have.
     pub devices: Vec<BoardDevice>,
-    /// The SHA-256 of the certificate of the authority that signed its own; `None` as long as the cluster
-    /// has had one alone.
+    /// The SHA-256 of its issuing CA's certificate; `None` if the CA was never rotated.
     pub authority: Option<Digest>,
     /// Whether it is a witness, which votes and does nothing else. This never changes.
     pub is_witness: bool,
@@ -144,7 +142,7 @@ impl NodeDescription {
     }
 }
 
-/// The public key (Curve25519) of a board's end of encrypted networks.
+/// A node's WireGuard public key (Curve25519).
 pub type TunnelKey = [u8; 32];
 
 /// An operating system and an architecture, by the names of the OCI image specification.
@@ -156,27 +154,27 @@ pub struct Platform {
     pub architecture: String,
 }
 
-/// An amount of what tasks consume.
+/// An amount of CPU and memory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resources {
-    /// Processor time, in billionths of a core.
+    /// CPU time, in billionths of a core.
     pub nano_cpus: u64,
     /// Memory, in bytes.
     pub memory_bytes: u64,
 }
 
-/// Whether a node is there.
+/// The node's liveness.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// The verdict.
+    /// The state.
     pub state: NodeState,
-    /// Since when.
+    /// When it entered this state.
     pub since: Timestamp,
-    /// Why, in a person's words; empty if there is nothing to say.
+    /// A human-readable reason, or empty.
     pub message: String,
 }
 
-/// The leader's verdict on a node.
+/// A node's liveness, as determined by the leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeState {
     /// It has joined and opened no session yet.
@@ -184,6 +182,6 @@ pub enum NodeState {
     Unknown,
     /// It has a session.
     Ready,
-    /// It was not heard of for too long; its tasks run elsewhere.
+    /// Its heartbeats timed out; its tasks are rescheduled.
     Down,
 }

@@ -1,17 +1,17 @@
-//! The cluster's own registry. Every board answers for it, so an image there has one name whichever
-//! board was asked: `localhost:5000/app:1` is also `pi-1.local:5000/app:1` and `192.168.1.10:7500/app:1`.
+//! The built-in registry. Every node serves it, so `localhost:5000/app:1`, `pi-1.local:5000/app:1`
+//! and `192.168.1.10:7500/app:1` name the same image.
 
 use std::net::IpAddr;
 
 use crate::{ClusterState, ImageName, NetworkMap, ParseImageNameError};
 
-/// Where every board answers for the registry, unless a service publishes the port.
+/// The registry's port on every node, unless a service publishes it.
 pub const REGISTRY_PORT: u16 = 5000;
-/// Where it always does.
+/// The registry's reserved port, which is always available.
 pub const REGISTRY_PORT_ALWAYS: u16 = 7500;
-/// What names of its images begin with.
+/// The canonical prefix of its image names.
 const OWN: &str = "localhost:5000";
-/// What every board is called, beside its own names.
+/// Host names that are valid for any node.
 const EVERY_BOARD: [&str; 3] = ["localhost", "127.0.0.1", "bramble.local"];
 
 impl ImageName {
@@ -27,7 +27,7 @@ impl ImageName {
 }
 
 impl ClusterState {
-    /// The name as the cluster's own registry has it, if it names a board as its registry.
+    /// The canonical name in the built-in registry, if the name's registry is a node.
     pub fn own_image_name(&self, name: &ImageName) -> Option<ImageName> {
         let shared = self.cluster().and_then(|cluster| cluster.spec.shared_address);
         let endpoints = self.services().values().map(|service| &service.endpoint);
@@ -59,7 +59,7 @@ impl NetworkMap {
     }
 }
 
-/// `is_taken`: a service has the usual port, and whatever is there is its own.
+/// `is_taken` means that a service publishes the default port, which then refers to that service.
 fn own_name(
     name: &ImageName,
     is_taken: bool,
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_has_one_name_whichever_board_is_asked_for_it() {
+    fn every_node_address_gives_the_same_image_name() {
         let map = map();
         for host in [
             "localhost:5000",
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_registry_that_a_service_publishes_is_its_own() {
+    fn a_published_port_shadows_the_built_in_registry() {
         let mut map = map();
         let port = PortConfig {
             name: String::new(),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_there_has_a_path() {
+    fn built_in_registry_names_have_a_path() {
         let name = ImageName::own("team/app", "1").unwrap();
         assert_eq!(name.own_path(), Some("team/app"));
         assert_eq!("app".parse::<ImageName>().unwrap().own_path(), None);

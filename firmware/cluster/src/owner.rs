@@ -1,4 +1,4 @@
-//! The owner: whoever knows the password may use the cluster from any computer.
+//! The admin password, which grants access from any client.
 
 use std::{fmt, time::Duration};
 
@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ClusterState, Timestamp};
 
-/// How long after its founding a cluster without a password lets a visitor choose one.
+/// How long after bootstrap a visitor may set the first admin password.
 pub const FIRST_VISIT: Duration = Duration::from_secs(3_600);
 
-/// What a password is recognised by: PBKDF2 with HMAC-SHA-256.
+/// A password hash: PBKDF2 with HMAC-SHA-256.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PasswordHash {
-    /// How often it was hashed, so that guessing is slow.
+    /// The iteration count, which slows brute-force attacks.
     pub rounds: u32,
     /// Random, so that equal passwords have different hashes.
     pub salt: [u8; 16],
@@ -27,12 +27,12 @@ impl fmt::Debug for PasswordHash {
 }
 
 impl ClusterState {
-    /// What the owner's password is recognised by; `None` until there is one.
+    /// The admin password's hash, if one is set.
     pub const fn owner_password(&self) -> Option<&PasswordHash> {
         self.owner_password.as_ref()
     }
 
-    /// Whether a visitor may choose the owner's password now: nobody has, and the cluster is new.
+    /// Whether a visitor may set the admin password: none is set and the cluster is new.
     pub fn is_first_visit(&self, now: Timestamp) -> bool {
         let founded_at = self.cluster().map(|cluster| cluster.created_at);
         self.owner_password.is_none()

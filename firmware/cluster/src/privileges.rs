@@ -1,36 +1,36 @@
-//! What the containers of a service may do beyond others.
+//! Extra privileges of service containers.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{DEVICES_LABEL, DeviceUse, Labels, Rejection};
 
-/// The label that gives containers everything their board may do: `true`.
+/// The label for privileged mode: `true`.
 const PRIVILEGED_LABEL: &str = "bramble.privileged";
-/// The label that shows containers the processes of their board: `host`.
+/// The label for the host PID namespace: `host`.
 const PROCESSES_LABEL: &str = "bramble.pid";
-/// The label that gives containers the shared memory of their board: `host`.
+/// The label for the host IPC namespace: `host`.
 const MEMORY_LABEL: &str = "bramble.ipc";
 
-/// What a task's container may do beyond others.
+/// The container's extra privileges.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskPrivileges {
-    /// The devices that it uses. It goes where they are.
+    /// Its devices, which constrain placement.
     pub devices: Vec<DeviceUse>,
-    /// Everything that its board may: all capabilities and devices, no filter, nothing hidden.
+    /// Privileged mode: all capabilities and devices, no seccomp filter, no masked paths.
     pub is_privileged: bool,
-    /// Without the filter of system calls.
+    /// Whether the seccomp filter is disabled.
     pub is_unconfined: bool,
-    /// Whether no program gives it more than it began with, as `sudo` does.
+    /// Whether `no_new_privs` is set, which blocks setuid programs such as `sudo`.
     pub has_no_new_privileges: bool,
-    /// Whether it sees the processes of its board.
+    /// Whether it uses the host PID namespace.
     pub shares_processes: bool,
-    /// Whether it has the shared memory of its board.
+    /// Whether it uses the host IPC namespace.
     pub shares_memory: bool,
 }
 
 impl TaskPrivileges {
-    /// Takes over what a service's labels say of devices and privileges. Swarm's own specification has
-    /// no words for these.
+    /// Reads devices and privileges from service labels, because Swarm's spec has no fields for
+    /// them.
     pub fn read_labels(&mut self, labels: &Labels) -> Result<(), Rejection> {
         let is_said = |label: &str, yes: &str, no: &str| match labels.get(label) {
             None => Ok(false),
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_say_what_swarm_has_no_words_for() {
+    fn labels_set_privileges_that_swarm_lacks() {
         assert!(read(PRIVILEGED_LABEL, "true").expect("valid").is_privileged);
         assert!(!read(PRIVILEGED_LABEL, "false").expect("valid").is_privileged);
         assert!(read(PROCESSES_LABEL, "host").expect("valid").shares_processes);
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_they_say_wrongly_is_refused_by_name() {
+    fn errors_name_the_invalid_label() {
         let wrong = read(PROCESSES_LABEL, "service:web").expect_err("no word for it").to_string();
         assert!(wrong.contains("bramble.pid") && wrong.contains("host"), "{wrong}");
         let wrong = read(DEVICES_LABEL, "ttyUSB0").expect_err("no path").to_string();

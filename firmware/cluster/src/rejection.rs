@@ -1,4 +1,4 @@
-//! What applying a command answers.
+//! The results of applying commands.
 
 use std::{fmt, net::IpAddr};
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{NodeId, ServiceId, Subnet, TaskId, Version};
 
-/// What applying one command answered.
+/// The result of applying one command.
 pub type Outcome = Result<Applied, Rejection>;
 
 /// A command was applied.
@@ -14,7 +14,7 @@ pub type Outcome = Result<Applied, Rejection>;
 pub enum Applied {
     /// It changed something.
     Done,
-    /// What it asked for is so already.
+    /// The state already matched the request.
     Unchanged,
     /// It created this service.
     ServiceCreated(ServiceId),
@@ -33,7 +33,7 @@ pub enum Kind {
     Task,
     /// An image.
     Image,
-    /// An access.
+    /// Client credentials.
     Access,
     /// A network.
     Network,
@@ -43,7 +43,7 @@ pub enum Kind {
     Secret,
     /// A config.
     Config,
-    /// A container that is a board's own.
+    /// A standalone container.
     Container,
     /// A volume.
     Volume,
@@ -56,7 +56,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Several of them.
+    /// The plural name.
     pub(crate) fn plural(self) -> String {
         format!("{self}s")
     }
@@ -86,7 +86,7 @@ impl fmt::Display for Kind {
 
 /// Why a command was not applied, in the operator's words. It changed nothing.
 ///
-/// Variants are only ever appended: a manager sends them to the board that proposed.
+/// Variants are only ever appended: a manager sends them to the node that proposed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Rejection {
     /// There is a cluster already.
@@ -95,27 +95,27 @@ pub enum Rejection {
     /// The object does not exist.
     #[error("{kind} {id} not found")]
     NotFound {
-        /// What was looked for.
+        /// The object kind.
         kind: Kind,
-        /// Which.
+        /// The ID.
         id: String,
     },
     /// The object exists.
     #[error("{kind} {id} already exists")]
     Exists {
-        /// What was to be created.
+        /// The object kind.
         kind: Kind,
-        /// Which.
+        /// The ID.
         id: String,
     },
     /// Another object of the kind has the name.
     #[error("the name {name} is already in use by {kind} {id}")]
     NameTaken {
-        /// What was to be created.
+        /// The object kind.
         kind: Kind,
         /// The name.
         name: String,
-        /// Who has it.
+        /// The ID of the object with that name.
         id: String,
     },
     /// Another service is published there.
@@ -123,33 +123,33 @@ pub enum Rejection {
     PortTaken {
         /// The port and its protocol, `8080/tcp`.
         port: String,
-        /// The name of who has it.
+        /// The name of the service that uses it.
         service: String,
     },
     /// The change was made for an older version of the object.
     #[error("update out of sequence: {kind} {id} is at version {current}, not {planned}")]
     Stale {
-        /// What was to be changed.
+        /// The object kind.
         kind: Kind,
-        /// Which.
+        /// The ID.
         id: String,
         /// The version that the change was made for.
         planned: Version,
         /// The version that it has.
         current: Version,
     },
-    /// There would be too many, or it would be too big.
+    /// A count or size limit would be exceeded.
     #[error("limit exceeded for {what}: the limit is {limit}")]
     OverLimit {
-        /// Of what.
+        /// The limited quantity.
         what: String,
-        /// How much there may be.
+        /// The limit.
         limit: u64,
     },
-    /// A field's value makes no sense.
+    /// A field's value is invalid.
     #[error("invalid {field}: {reason}")]
     Invalid {
-        /// Which, in the specification's words.
+        /// The field's name in the spec.
         field: String,
         /// What is wrong.
         reason: String,
@@ -157,7 +157,7 @@ pub enum Rejection {
     /// Only a node that is down may be removed, unless forced.
     #[error("node {hostname} ({id}) is not down and can't be removed without force")]
     NodeNotDown {
-        /// Which.
+        /// The node's ID.
         id: NodeId,
         /// Its name.
         hostname: String,
@@ -165,7 +165,7 @@ pub enum Rejection {
     /// The node was removed, and stays so.
     #[error("node {id} was removed from the cluster")]
     NodeRemoved {
-        /// Which.
+        /// The node's ID.
         id: NodeId,
     },
     /// Too few managers would remain.
@@ -188,66 +188,66 @@ pub enum Rejection {
         /// Its name.
         service: String,
     },
-    /// The node has not what the task reserves.
+    /// The node cannot satisfy the task's reservations.
     #[error("insufficient resources on node {node}: {what}")]
     NoRoom {
-        /// Which.
+        /// The node's ID.
         node: NodeId,
-        /// Of what there is too little.
+        /// The insufficient resource.
         what: String,
     },
     /// A task's desired state only moves forward.
     #[error("task {id} cannot return to an earlier state")]
     Backwards {
-        /// Which.
+        /// The task's ID.
         id: TaskId,
     },
-    /// Another board has the node's id.
+    /// Another node has the node's id.
     #[error("node ID {id} already belongs to {hostname}: two nodes have the same identity")]
     Impostor {
         /// The id that both claim.
         id: NodeId,
-        /// The name of the board that had it first.
+        /// The name of the node that had it first.
         hostname: String,
     },
-    /// A task is forgotten only after it ended.
+    /// Only a terminal task can be removed.
     #[error("task {id} has not stopped")]
     NotEnded {
-        /// Which.
+        /// The task's ID.
         id: TaskId,
     },
-    /// A board that is there has a firmware that does not know all of it.
+    /// A live node's firmware does not support the command.
     #[error("update node {board} first: its firmware does not support {unknown}")]
     Outdated {
-        /// The board, as people call it.
+        /// The node's name.
         board: String,
-        /// What it does not know.
+        /// The unsupported field or variant.
         unknown: String,
     },
-    /// Another has the address.
+    /// The address is already allocated.
     #[error("the address {address} is already in use")]
     AddressTaken {
-        /// Which.
+        /// The address.
         address: IpAddr,
     },
-    /// Others have some of the addresses.
+    /// The subnet overlaps another.
     #[error("the subnet {subnet} overlaps {other} of {holder}")]
     SubnetTaken {
-        /// What was asked for.
+        /// The requested subnet.
         subnet: Subnet,
-        /// What is there.
+        /// The existing subnet.
         other: Subnet,
-        /// Whose that is.
+        /// The owner of the existing subnet.
         holder: String,
     },
-    /// Others need the object.
+    /// The object is in use.
     #[error("{kind} {name} is in use by {users}")]
     InUse {
-        /// What was to be removed.
+        /// The object kind.
         kind: Kind,
         /// Its name.
         name: String,
-        /// Who needs it.
+        /// Its users.
         users: String,
     },
     /// Only services may use the network. In Docker's words.

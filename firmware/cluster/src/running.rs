@@ -1,22 +1,22 @@
-//! Which tasks run. Everybody who tells how many do, asks here.
+//! The single definition of which tasks count as running.
 
 use std::collections::BTreeSet;
 
 use crate::{ClusterState, DesiredState, NodeId, NodeState, Service, ServiceMode, Task, TaskState};
 
-/// How many tasks of a service run, of how many.
+/// A service's replica counts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Replicas {
-    /// So many run and should.
+    /// Tasks whose actual and desired states are both running.
     pub running: usize,
-    /// So many should.
+    /// The desired number of tasks.
     pub desired: usize,
-    /// So many of a job's have ended well since it was last changed.
+    /// A job's successful tasks since its last change.
     pub completed: usize,
 }
 
 impl ClusterState {
-    /// Whether a task runs. One on a lost board does not, whatever its board said last.
+    /// Whether a task is running. A task on a down node is not, whatever its last report.
     pub fn runs(&self, task: &Task) -> bool {
         let node = task.node.and_then(|node| self.node(node));
         task.status.state == TaskState::Running
@@ -46,7 +46,7 @@ impl ClusterState {
             _ if service.is_suspended() => 0,
             ServiceMode::Replicated { replicas } => usize::try_from(replicas).unwrap_or(usize::MAX),
             ServiceMode::Global => tasks,
-            // Those that are at work, or about to be.
+            // Running and pending tasks.
             ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => unfinished.len(),
         };
         replicas
@@ -66,7 +66,7 @@ mod tests {
     };
 
     #[test]
-    fn tasks_of_lost_boards_and_those_about_to_end_are_not_counted() {
+    fn tasks_of_lost_nodes_and_those_about_to_end_are_not_counted() {
         let mut state = founded();
         let status = TaskStatus { state: TaskState::Running, ..TaskStatus::default() };
         let runs = |task, node| Command::ReportTasks {

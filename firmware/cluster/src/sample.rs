@@ -97,7 +97,7 @@ pub(crate) fn access_id(number: u128) -> AccessId {
     AccessId::from_random(number)
 }
 
-/// An access with something in every field.
+/// Client credentials with every field set.
 pub(crate) fn access(name: &str, expires_at: u64) -> Access {
     Access {
         id: access_id(5),
@@ -346,7 +346,7 @@ fn full_container() -> ContainerSpec {
     }
 }
 
-/// An image, named and held as told.
+/// An image with the given name and tag time.
 pub(crate) fn image(byte: u8, name: &str, named_at: u64) -> Image {
     Image {
         digest: Digest::from_bytes([byte; 32]),
@@ -357,7 +357,7 @@ pub(crate) fn image(byte: u8, name: &str, named_at: u64) -> Image {
     }
 }
 
-/// A state with something in every place, made by hand: its bytes are frozen.
+/// A fully populated state whose encoding is frozen.
 pub(crate) fn full_state() -> ClusterState {
     let mut state = founded();
     let mut pinned = admission(3);

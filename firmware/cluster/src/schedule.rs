@@ -1,4 +1,4 @@
-//! When a job runs: `0 3 * * *`, as cron writes it, by the clock of a time zone.
+//! Cron schedules, such as `0 3 * * *`, in a time zone.
 
 use jiff::{
     Timestamp as Instant, ToSpan,
@@ -8,18 +8,18 @@ use jiff::{
 
 use crate::{Labels, Rejection, Timestamp};
 
-/// The label that says when a job runs: minute, hour, day, month, weekday.
+/// The label with a job's cron schedule: minute, hour, day, month, weekday.
 pub const SCHEDULE_LABEL: &str = "bramble.schedule";
 /// The label that sets the time zone of schedules: an IANA name or a POSIX rule. The default is UTC.
 pub const TIME_ZONE_LABEL: &str = "bramble.time-zone";
 
-/// Days that are looked at for the next time: a 29 February is never further away.
+/// The search horizon in days, long enough to reach any 29 February.
 const DAYS: usize = 366 * 9;
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// When a job runs. Each number is a set of what fits, a bit each.
+/// A cron schedule. Each field is a bit set of matching values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Schedule {
     minutes: u64,
@@ -27,18 +27,18 @@ pub struct Schedule {
     days: u64,
     months: u64,
     weekdays: u64,
-    /// Whether a day fits by its number or by its weekday, as cron has it if both are said.
+    /// Whether either the day or the weekday may match, as in cron when both are restricted.
     is_either: bool,
     zone: TimeZone,
 }
 
 impl Schedule {
-    /// The schedule that a service's labels say, if they say one.
+    /// Parses the schedule in a service's labels, if any.
     pub fn of(labels: &Labels) -> Result<Option<Self>, Rejection> {
         Self::by(labels, SCHEDULE_LABEL)
     }
 
-    /// The schedule that another label says, by the same clock.
+    /// Parses the schedule in `label`, using the same time zone label.
     pub(crate) fn by(labels: &Labels, label: &str) -> Result<Option<Self>, Rejection> {
         let Some(text) = labels.get(label) else { return Ok(None) };
         let zone = match labels.get(TIME_ZONE_LABEL).map(String::as_str) {
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_runs_by_the_clock_on_the_wall() {
+    fn schedules_follow_local_time() {
         let zone = "CET-1CEST,M3.5.0,M10.5.0/3";
         assert_eq!(next("0 3 * * *", zone, "2026-07-01T00:00:00Z"), "2026-07-01T01:00:00Z");
         assert_eq!(next("0 3 * * *", zone, "2026-12-01T00:00:00Z"), "2026-12-01T02:00:00Z");
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_comes_is_refused() {
+    fn invalid_and_impossible_schedules_are_rejected() {
         for text in
             ["", "* * * *", "60 * * * *", "0 0 31 2 *", "5-1 * * * *", "*/0 * * * *", "a * * * *"]
         {

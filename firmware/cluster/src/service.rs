@@ -1,4 +1,4 @@
-//! Services: what people want to run.
+//! Services and their specs.
 
 use std::{collections::BTreeMap, fmt, net::IpAddr, sync::Arc, time::Duration};
 
@@ -9,19 +9,19 @@ use crate::{
     Version, VolumePlace, limits,
 };
 
-/// How a service is reached now, as the leader arranged it.
+/// A service's virtual IPs and ports, as allocated by the leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// Its virtual addresses, one a network and family; what they reach is a running task.
+    /// Its virtual IPs, one per network and family, which route to running tasks.
     pub addresses: Vec<Address>,
-    /// Its ports, those that the cluster was to choose among them.
+    /// Its ports, including dynamically allocated ones.
     pub ports: Vec<PortConfig>,
 }
 
-/// What a person wants to run.
+/// A service and its rollout state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
-    /// Which service this is.
+    /// The service's ID.
     pub id: ServiceId,
     /// The entry that last changed it.
     pub version: Version,
@@ -29,13 +29,13 @@ pub struct Service {
     pub created_at: Timestamp,
     /// When it was last changed.
     pub updated_at: Timestamp,
-    /// What is wanted now.
+    /// The current spec.
     pub spec: ServiceSpec,
     /// The entry that last changed what its tasks run.
     pub spec_version: Version,
-    /// What was wanted before, to roll back to.
+    /// The previous spec, for rollbacks.
     pub previous_spec: Option<Box<ServiceSpec>>,
-    /// How the last roll-out went or goes; `None` if there was none.
+    /// The status of the latest rollout, if any.
     pub update_status: Option<UpdateStatus>,
     /// Where each replica last ran with local volumes; empty once the cluster tracks volumes. It does not
     /// count as a change of the service.
@@ -78,7 +78,7 @@ impl Named for Service {
     }
 }
 
-/// What a person wants of a service.
+/// The spec of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSpec {
     /// Its name, unique in the cluster.
@@ -89,40 +89,40 @@ pub struct ServiceSpec {
     pub mode: ServiceMode,
     /// What each task runs.
     pub task: Arc<TaskSpec>,
-    /// How a change reaches the running tasks.
+    /// The rolling update settings.
     pub update: UpdateConfig,
-    /// How a change is taken back.
+    /// The rollback settings.
     pub rollback: UpdateConfig,
     /// How the service is reached.
     pub endpoint: EndpointSpec,
-    /// Who pulls its image, as its registry knows him; empty is anybody. Shown to nobody. It is no part of
-    /// what the tasks run: another password starts none anew.
+    /// The registry credentials; empty for anonymous pulls. They are never displayed and are not
+    /// part of the task spec, so changing them restarts nothing.
     pub registry_login: Content,
 }
 
 /// How many tasks a service has, and where.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServiceMode {
-    /// This many, wherever they fit.
+    /// A fixed number of tasks on any eligible nodes.
     Replicated {
-        /// How many.
+        /// The number of replicas.
         replicas: u32,
     },
     /// One on every node that its constraints allow.
     Global,
-    /// A job: this many run to their end, wherever they fit.
+    /// A job that runs a fixed number of tasks to completion.
     ReplicatedJob {
-        /// How many.
+        /// The total number of completions.
         completions: u32,
-        /// How many at a time.
+        /// The maximum number of concurrent tasks.
         concurrent: u32,
     },
-    /// A job: one runs to its end on every node that its constraints allow.
+    /// A job that runs one task to completion on every eligible node.
     GlobalJob,
 }
 
 impl ServiceMode {
-    /// Whether its tasks run to their end instead of for ever.
+    /// Whether its tasks run to completion.
     pub const fn is_job(self) -> bool {
         matches!(self, Self::ReplicatedJob { .. } | Self::GlobalJob)
     }
@@ -143,7 +143,7 @@ impl ServiceMode {
     }
 }
 
-/// How a changed specification reaches the running tasks.
+/// The rolling update settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateConfig {
     /// How many slots are changed at a time; 0 means all at once.
@@ -174,19 +174,19 @@ impl Default for UpdateConfig {
     }
 }
 
-/// What a roll-out does when too many new tasks fail.
+/// What a rollout does when too many new tasks fail.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FailureAction {
     /// Stops and waits for a person.
     #[default]
     Pause,
-    /// Goes on.
+    /// Continues the rollout.
     Continue,
     /// Goes back to the previous specification.
     Rollback,
 }
 
-/// Which of a slot's two tasks moves first in a roll-out.
+/// Which of a slot's two tasks moves first in a rollout.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpdateOrder {
     /// The old task stops, then the new one starts.
@@ -196,31 +196,31 @@ pub enum UpdateOrder {
     StartFirst,
 }
 
-/// How a roll-out goes.
+/// The status of a rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateStatus {
-    /// How far it is.
+    /// The state.
     pub state: UpdateState,
     /// When it began.
     pub started_at: Timestamp,
     /// When it ended.
     pub completed_at: Option<Timestamp>,
-    /// Why it is where it is.
+    /// A human-readable reason, or empty.
     pub message: String,
 }
 
-/// How far a roll-out is (the Docker API's `UpdateStatus.State`).
+/// How far a rollout is (the Docker API's `UpdateStatus.State`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpdateState {
-    /// Going forward.
+    /// The update is in progress.
     Updating,
     /// Stopped by failures; waits for a person.
     Paused,
-    /// Every slot runs what is wanted.
+    /// Every slot runs the current spec.
     Completed,
-    /// Going back.
+    /// The rollback is in progress.
     RollbackStarted,
-    /// Stopped by failures on the way back.
+    /// The rollback was paused by failures.
     RollbackPaused,
     /// Back at the previous specification.
     RollbackCompleted,
@@ -238,7 +238,7 @@ pub struct EndpointSpec {
 /// What a service's name resolves to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EndpointMode {
-    /// One virtual address.
+    /// One virtual IP.
     #[default]
     Vip,
     /// The address of every task.
@@ -248,15 +248,15 @@ pub enum EndpointMode {
 /// A published port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortConfig {
-    /// A name for people.
+    /// A display name.
     pub name: String,
     /// Transport protocol.
     pub protocol: PortProtocol,
     /// The port in the container.
     pub target: u16,
-    /// The port on the boards; 0 lets the allocator choose.
+    /// The port on the nodes; 0 lets the allocator choose.
     pub published: u16,
-    /// On which boards.
+    /// The publish mode.
     pub mode: PublishMode,
     /// The node addresses on which it is published; empty means all.
     pub host_ips: Vec<IpAddr>,
@@ -284,12 +284,12 @@ impl fmt::Display for PortProtocol {
     }
 }
 
-/// On which boards a published port answers.
+/// On which nodes a published port answers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PublishMode {
-    /// On every board.
+    /// On every node.
     #[default]
     Ingress,
-    /// On the boards that run a task of the service.
+    /// On the nodes that run a task of the service.
     Host,
 }

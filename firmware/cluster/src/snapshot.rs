@@ -25,7 +25,7 @@ use crate::{
 /// The bytes are not a snapshot that this firmware reads.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    /// They are damaged, or of a newer firmware.
+    /// The snapshot is corrupt or from newer firmware.
     #[error("failed to read the snapshot")]
     Format(#[from] FormatError),
     /// A task names a specification that is not there.
@@ -36,7 +36,7 @@ pub enum DecodeError {
     },
 }
 
-/// What is written.
+/// The serialized form of the state.
 #[derive(Serialize, Deserialize)]
 struct Snapshot {
     version: Version,
@@ -44,7 +44,7 @@ struct Snapshot {
     nodes: Vec<Arc<Node>>,
     services: Table<Service>,
     specs: Vec<Arc<TaskSpec>>,
-    /// Each with the place of its specification in the table, and an empty one of its own.
+    /// Each task has an empty spec and an index into the spec table.
     tasks: Vec<(WrittenTask, usize)>,
     images: Vec<Arc<Image>>,
     removed_nodes: Vec<(NodeId, Timestamp)>,
@@ -64,7 +64,7 @@ struct Snapshot {
 }
 
 impl Vocabulary {
-    /// This firmware's: everything that a command or the state can say.
+    /// This firmware's vocabulary: all fields and variants of commands and state.
     pub fn own() -> &'static Self {
         static OWN: LazyLock<Vocabulary> = LazyLock::new(format::survey::<(Command, Snapshot)>);
         &OWN
@@ -76,7 +76,7 @@ pub fn encode(state: &ClusterState) -> Vec<u8> {
     format::encode(&snapshot(state))
 }
 
-/// What of the vocabulary the state makes use of: a board must know it to be told the state.
+/// The fields and variants that a node must support to install a snapshot of this state.
 pub fn used(state: &ClusterState) -> Used {
     format::used(&snapshot(state))
 }
@@ -136,10 +136,10 @@ fn snapshot(state: &ClusterState) -> Snapshot {
     }
 }
 
-/// The state that the bytes hold.
+/// Decodes a snapshot.
 ///
 /// # Errors
-/// If they are damaged, or say anything that this firmware does not know.
+/// If it is corrupt or has an unknown field or variant.
 #[deny(unused_variables)]
 pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
     let Snapshot {
@@ -210,7 +210,7 @@ fn install_services(
 ) {
     for service in services.all().values() {
         let mut service = Service::clone(service);
-        // The tasks share what they run with their service again.
+        // Restore the sharing of specs between a service and its tasks.
         match specs.iter().find(|spec| **spec == service.spec.task) {
             Some(spec) => service.spec.task = Arc::clone(spec),
             None => specs.push(Arc::clone(&service.spec.task)),
@@ -220,8 +220,7 @@ fn install_services(
     }
 }
 
-/// The specifications met so far. One is found by its service and version first: comparing them is
-/// the slow way.
+/// Deduplicates specs. Lookups try service and version first, because comparing specs is slow.
 #[derive(Default)]
 struct SpecTable {
     specs: Vec<Arc<TaskSpec>>,

@@ -1,4 +1,4 @@
-//! What a task runs: the container, its limits, where it may go, what happens when it ends.
+//! Task specs: container, resources, placement and restart policy.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -11,22 +11,21 @@ use crate::{DocumentFile, ImageReference, Labels, Platform, TaskPrivileges};
 pub struct TaskSpec {
     /// The container.
     pub container: ContainerSpec,
-    /// What it may use at most, and what is kept free for it.
+    /// Resource limits and reservations.
     pub resources: ResourceLimits,
-    /// What happens when it ends.
+    /// The restart policy.
     pub restart: RestartPolicy,
-    /// Where it may go.
+    /// Placement constraints and preferences.
     pub placement: Placement,
-    /// The networks it is attached to. `host` means the board's own.
+    /// The networks it is attached to. `host` means the node's own.
     pub networks: Vec<NetworkAttachment>,
-    /// What its log goes to; `None` is Bramble's bounded ring.
+    /// The log driver; `None` is Bramble's bounded ring.
     pub log_driver: Option<LogDriver>,
     /// What its node does with it when cut off from the quorum.
     pub on_partition: OnPartition,
     /// Raised by `service update --force`, so that an equal specification rolls out again.
     pub force_update: u64,
-    /// The signal by which it hears that its secrets or configs have a new content. Without one it is
-    /// replaced then.
+    /// The signal sent when its secrets or configs change. Without one, the task is replaced.
     pub reload_signal: Option<u8>,
     /// The service or container name whose network namespace it joins as a sidecar; empty if none.
     pub network_of: String,
@@ -34,19 +33,19 @@ pub struct TaskSpec {
     pub fixed_addresses: Vec<IpAddr>,
 }
 
-/// Which network a container has.
+/// The container's network mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ContainerNetwork {
-    /// One of its own, with an address on each network that its task names.
+    /// Its own namespace, with an address on each attached network.
     Own,
-    /// Its board's.
+    /// The host's namespace.
     Board,
     /// None of its own.
     Nothing,
 }
 
 impl TaskSpec {
-    /// Which network its container has.
+    /// The container's network mode.
     pub fn network(&self) -> ContainerNetwork {
         let names = |name: &str| self.networks.iter().any(|network| network.target == name);
         match (names("host"), names("none")) {
@@ -91,11 +90,11 @@ pub struct ContainerSpec {
     pub stop_signal: String,
     /// How long it has to stop before it is killed; `None` is 10 s.
     pub stop_grace_period: Option<Duration>,
-    /// How to tell that it works; `None` takes the image's.
+    /// The health check; `None` takes the image's.
     pub healthcheck: Option<Healthcheck>,
     /// Lines for `/etc/hosts`, `address name...`.
     pub hosts: Vec<String>,
-    /// Name servers instead of the board's.
+    /// Name servers instead of the node's.
     pub dns_servers: Vec<String>,
     /// Search domains.
     pub dns_search: Vec<String>,
@@ -111,22 +110,22 @@ pub struct ContainerSpec {
     pub capabilities_dropped: Vec<String>,
     /// Resource limits of its processes.
     pub ulimits: Vec<Ulimit>,
-    /// How willing the kernel is to kill it for memory, -1000 to 1000.
+    /// The OOM score adjustment, -1000 to 1000.
     pub oom_score_adjustment: i32,
     /// Bytes of `/dev/shm`; 0 is 64 MiB.
     pub shared_memory_bytes: u64,
     /// Secrets, then configs.
     pub documents: Vec<DocumentFile>,
-    /// What it may do beyond others.
+    /// The container's extra privileges.
     pub privileges: TaskPrivileges,
-    /// Bytes that it may write outside its volumes; 0 is as many as there is room for.
+    /// The size limit of the writable layer in bytes; 0 is unlimited.
     pub storage_bytes: u64,
 }
 
 /// Something mounted into a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {
-    /// What kind, with what only that kind has.
+    /// The mount type and its options.
     pub kind: MountKind,
     /// Where in the container, absolute.
     pub target: String,
@@ -137,27 +136,27 @@ pub struct Mount {
 /// What kind of mount.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MountKind {
-    /// A path of the board.
+    /// A bind mount of a host path.
     Bind {
         /// The path, absolute; it must exist.
         source: String,
-        /// Who sees what is mounted below it later.
+        /// The mount propagation mode.
         propagation: Propagation,
     },
-    /// A volume of the board.
+    /// A volume of the node.
     Volume {
-        /// Its name; empty makes one for this task alone.
+        /// Its name; empty creates an anonymous volume.
         name: String,
         /// Labels on it if it is made.
         labels: Labels,
         /// Whether the image's files at the target are left out of a new volume.
         is_not_filled: bool,
-        /// What it is a mount of if it is made: the options of Docker's `local` driver.
+        /// The options of Docker's `local` driver, used if the volume is created.
         options: Labels,
     },
     /// Memory.
     Tmpfs {
-        /// At most this many bytes; 0 is half the board's memory.
+        /// At most this many bytes; 0 is half the node's memory.
         size_bytes: u64,
         /// Permission bits; 0 is 1777 (octal).
         mode: u32,
@@ -166,19 +165,19 @@ pub enum MountKind {
     },
 }
 
-/// Who sees what is mounted below a path of the board after the container has begun.
+/// The mount propagation mode.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Propagation {
-    /// Each side its own.
+    /// Mounts do not propagate.
     #[default]
     Private,
-    /// The container also the board's.
+    /// Mounts propagate from the host to the container.
     Slave,
-    /// Both all.
+    /// Mounts propagate in both directions.
     Shared,
 }
 
-/// How to tell that a container works.
+/// A container health check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Healthcheck {
     /// `["NONE"]`, `["CMD", …]` or `["CMD-SHELL", line]`.
@@ -187,7 +186,7 @@ pub struct Healthcheck {
     pub interval: Option<Duration>,
     /// For one test.
     pub timeout: Option<Duration>,
-    /// How many failures in a row mean it does not work.
+    /// The consecutive failures after which the container is unhealthy.
     pub retries: u32,
     /// After the start, failures do not count for this long.
     pub start_period: Option<Duration>,
@@ -200,22 +199,22 @@ pub struct Healthcheck {
 pub struct Ulimit {
     /// Its name without `RLIMIT_`, lower case (`nofile`).
     pub name: String,
-    /// What a process has.
+    /// The soft limit.
     pub soft: i64,
-    /// What it may raise that to; -1 is without limit.
+    /// The hard limit; -1 is unlimited.
     pub hard: i64,
 }
 
-/// What a task may use at most, and what is kept free for it. Zero means nothing said.
+/// A task's resource limits and reservations. Zero means unset.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceLimits {
-    /// Processor time at most, in billionths of a core.
+    /// CPU time at most, in billionths of a core.
     pub limit_nano_cpus: u64,
     /// Memory at most, in bytes.
     pub limit_memory_bytes: u64,
     /// Processes and threads at most.
     pub limit_pids: u64,
-    /// Processor time that a node must have free.
+    /// CPU time that a node must have free.
     pub reserved_nano_cpus: u64,
     /// Memory that a node must have free.
     pub reserved_memory_bytes: u64,
@@ -224,34 +223,34 @@ pub struct ResourceLimits {
 /// What happens when a task ends.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestartPolicy {
-    /// After which endings a new task takes the slot.
+    /// Which exits cause a restart.
     pub condition: RestartCondition,
-    /// How long to wait before. `None`: 0.1 s, then doubling while the tasks of the slot die young.
+    /// The restart delay. `None` starts at 0.1 s and doubles while tasks keep exiting early.
     pub delay: Option<Duration>,
     /// How many times within the window; 0 is without limit.
     pub max_attempts: u64,
-    /// Endings longer ago than this do not count; `None` or zero counts all.
+    /// The time window for counting restarts; `None` or zero is unbounded.
     pub window: Option<Duration>,
 }
 
-/// After which endings a new task takes the slot.
+/// Which exits cause a restart.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestartCondition {
-    /// After any.
+    /// Every exit.
     #[default]
     Any,
     /// After an exit code other than 0.
     OnFailure,
-    /// After none.
+    /// Never restart.
     None,
 }
 
-/// Where a task may go.
+/// Placement constraints and preferences.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
     /// All of these must hold of the node.
     pub constraints: Vec<Constraint>,
-    /// Spread evenly over the values of these, the first first.
+    /// Spread preferences, in order of precedence.
     pub preferences: Vec<SpreadPreference>,
     /// At most this many tasks of the service on one node; 0 is without limit.
     pub max_replicas_per_node: u32,
@@ -265,9 +264,9 @@ pub struct Constraint {
     /// What is compared: `node.id`, `node.hostname`, `node.role`, `node.platform.os`,
     /// `node.platform.arch`, `node.labels.<name>` or `engine.labels.<name>`.
     pub attribute: String,
-    /// How.
+    /// The operator.
     pub operator: ConstraintOperator,
-    /// With what.
+    /// The value to compare with.
     pub value: String,
 }
 
@@ -292,11 +291,11 @@ pub struct SpreadPreference {
 pub struct NetworkAttachment {
     /// The network's name or id.
     pub target: String,
-    /// Further names of the task there.
+    /// The task's DNS aliases on it.
     pub aliases: Vec<String>,
 }
 
-/// What a container's log goes to.
+/// A log driver and its options.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogDriver {
     /// Its name.
@@ -308,7 +307,7 @@ pub struct LogDriver {
 /// What a node does with a task when it is cut off from the quorum.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OnPartition {
-    /// Lets it run; it may run twice until the cut heals.
+    /// Keeps it running; it may run twice until the partition heals.
     #[default]
     Keep,
     /// Stops it before the leader may start it elsewhere.

@@ -103,7 +103,7 @@ impl ClusterState {
         self.version
     }
 
-    /// The cluster itself; `None` before it is founded.
+    /// The cluster object; `None` before bootstrap.
     pub fn cluster(&self) -> Option<&Cluster> {
         self.cluster.as_deref()
     }
@@ -128,12 +128,12 @@ impl ClusterState {
         &self.images
     }
 
-    /// The accesses, by id; also those that have run out, until there is a new one.
+    /// The client credentials, by ID. Expired ones remain until new ones are issued.
     pub const fn accesses(&self) -> &Objects<AccessId, Access> {
         self.accesses.all()
     }
 
-    /// An access by its name.
+    /// Client credentials by name.
     pub fn access_by_name(&self, name: &str) -> Option<&Access> {
         self.accesses.by_name(name)
     }
@@ -149,7 +149,7 @@ impl ClusterState {
         self.networks.by_name(target).or_else(by_id)
     }
 
-    /// The network that published ports lead through.
+    /// The ingress network, which carries published ports.
     pub fn ingress(&self) -> Option<&Network> {
         self.networks.all().values().find(|network| network.spec.is_ingress).map(Arc::as_ref)
     }
@@ -164,7 +164,7 @@ impl ClusterState {
         self.documents.by_kind_and_name(kind.kind(), name)
     }
 
-    /// The containers of boards' own that are on networks of the cluster.
+    /// The standalone containers on overlay networks.
     pub const fn guests(&self) -> &Objects<ContainerId, Guest> {
         &self.guests
     }
@@ -179,7 +179,7 @@ impl ClusterState {
         &self.removed_nodes
     }
 
-    /// Whether anything was ever made of the cluster that would be lost with it.
+    /// Whether the cluster has been used, so that dissolving it would lose something.
     pub fn is_used(&self) -> bool {
         let is_by_hand = self.cluster().is_some_and(|cluster| cluster.spec.is_by_hand);
         is_by_hand || !self.services().is_empty() || !self.tasks.is_empty()
@@ -220,19 +220,19 @@ impl ClusterState {
         self.index.on_node(node).filter_map(|task| self.tasks.get(&task))
     }
 
-    /// What the tasks on a node that have not ended reserve of it.
+    /// The resources reserved by a node's non-terminal tasks.
     pub fn reserved_on(&self, node: NodeId) -> Resources {
         self.index.reserved_on(node)
     }
 
-    /// The image that a name means, as people write it or in full: the one of its digest, or else
-    /// of those with the name, the one that was named last.
+    /// Resolves a familiar or full name: by digest if it has one, otherwise to the image tagged
+    /// last.
     pub fn image_by_name(&self, name: &str) -> Option<&Image> {
         let name: ImageName = name.parse().ok()?;
         if let Some(digest) = name.digest() {
             return self.images.get(&digest).map(Arc::as_ref);
         }
-        // An image of the cluster's own registry may be asked for at any board.
+        // The built-in registry can be addressed through any node.
         let own = self.own_image_name(&name).map(|name| name.full());
         let name = name.full();
         let is_named = |image: &&Arc<Image>| {
@@ -250,28 +250,28 @@ impl ClusterState {
         }
     }
 
-    /// Puts a task in, or in place of the one with its id.
+    /// Inserts or replaces a task.
     pub(crate) fn put_task(&mut self, task: Task) {
         let task = Arc::new(task);
         let before = self.tasks.insert(task.id, Arc::clone(&task));
         self.index.follow(before.as_deref(), Some(&task));
     }
 
-    /// Takes a task out.
+    /// Removes a task.
     pub(crate) fn take_task(&mut self, id: TaskId) -> Option<Arc<Task>> {
         let task = self.tasks.remove(&id)?;
         self.index.follow(Some(&task), None);
         Some(task)
     }
 
-    /// Puts a guest in, or in place of the one with its id.
+    /// Inserts or replaces a guest.
     pub(crate) fn enter_guest(&mut self, guest: Guest) {
         self.take_guest(guest.id);
         self.index.readdress(&[], &guest.addresses);
         self.guests.insert(guest.id, Arc::new(guest));
     }
 
-    /// Takes a guest out.
+    /// Removes a guest.
     pub(crate) fn take_guest(&mut self, id: ContainerId) -> Option<Arc<Guest>> {
         let guest = self.guests.remove(&id)?;
         self.index.readdress(&guest.addresses, &[]);

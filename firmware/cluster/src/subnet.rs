@@ -1,4 +1,4 @@
-//! Subnets: ranges of addresses that begin alike.
+//! IP subnets.
 
 use std::{
     fmt,
@@ -9,14 +9,14 @@ use std::{
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-/// All addresses that begin with the same bits, `10.0.1.0/24`.
+/// A CIDR subnet, such as `10.0.1.0/24`.
 ///
 /// The fields are the stored encoding, which differs from that of [`IpNet`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Subnet {
     /// Its first address.
     first: IpAddr,
-    /// How many bits they share.
+    /// The prefix length.
     prefix: u8,
 }
 
@@ -24,7 +24,7 @@ pub struct Subnet {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid subnet `{text}`: expected CIDR notation, such as 10.0.1.0/24")]
 pub struct ParseSubnetError {
-    /// What was given.
+    /// The input.
     pub text: String,
 }
 
@@ -40,7 +40,7 @@ impl Subnet {
         self.first
     }
 
-    /// How many bits its addresses share.
+    /// The prefix length.
     pub const fn prefix(self) -> u8 {
         self.prefix
     }
@@ -56,7 +56,7 @@ impl Subnet {
         if bits >= 64 { u64::MAX } else { 1 << bits }
     }
 
-    /// The address so many places after the first; `None` if that is outside.
+    /// The address at an offset; `None` if out of range.
     pub fn address(self, place: u64) -> Option<IpAddr> {
         if place >= self.size() {
             return None;
@@ -69,7 +69,7 @@ impl Subnet {
         })
     }
 
-    /// How many places after the first an address is; `None` if it is outside.
+    /// The offset of an address; `None` if out of range.
     pub fn place(self, address: IpAddr) -> Option<u64> {
         match (self.first, address) {
             _ if !self.contains(address) => None,
@@ -83,7 +83,7 @@ impl Subnet {
         }
     }
 
-    /// Whether an address is one of its own.
+    /// Whether it contains an address.
     pub fn contains(self, address: IpAddr) -> bool {
         Self::new(address, self.prefix).first == self.first
     }
@@ -93,7 +93,7 @@ impl Subnet {
         self.contains(other.first) || other.contains(self.first)
     }
 
-    /// The first part of it with so many bits that overlaps none of the taken ones.
+    /// The first subnet of length `prefix` within it that overlaps none of `taken`.
     pub fn free_part(self, prefix: u8, taken: &[Self]) -> Option<Self> {
         let mut place = 0;
         loop {
@@ -101,13 +101,13 @@ impl Subnet {
             let Some(other) = taken.iter().find(|other| other.overlaps(candidate)) else {
                 return Some(candidate).filter(|candidate| self.holds(*candidate));
             };
-            // On from the end of whichever is larger.
+            // Skip past the larger of the two.
             let larger = if other.holds(candidate) { *other } else { candidate };
             place = (place / larger.size() + 1) * larger.size();
         }
     }
 
-    /// Whether all of another's addresses are its own.
+    /// Whether it contains all of another subnet.
     pub fn holds(self, other: Self) -> bool {
         self.prefix <= other.prefix && self.contains(other.first)
     }
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_no_subnet_is_refused() {
+    fn invalid_subnets_are_rejected() {
         for text in ["", "10.0.0.0", "10.0.0.0/33", "10.0.0/24", "fd00::/129", "/24"] {
             assert!(text.parse::<Subnet>().is_err(), "{text}");
         }

@@ -1,7 +1,7 @@
-//! Tables: the objects of one kind that people create and name.
+//! Tables of named objects.
 //!
-//! A kind is declared by [`Named`], and has with that what all of them need: look-ups by id and by
-//! name, no name twice, no change of an older version, a limit, a place in the snapshot.
+//! Implementing [`Named`] provides lookup by ID and name, unique names, version checks, a count
+//! limit and snapshot serialization.
 
 use std::{fmt, sync::Arc};
 
@@ -10,31 +10,31 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{Kind, Rejection, Version, rejection::check_version};
 
-/// Objects by their ids. A clone costs nothing, and a change copies the way to its object alone. So two versions
-/// are compared in the time that their differences take.
+/// A persistent map of objects by ID. Cloning is O(1) and a change copies only one path, so
+/// comparing two versions takes time proportional to their differences.
 pub type Objects<Id, T> = OrdMap<Id, Arc<T>>;
 
 /// An object that people create and name.
 pub trait Named: Clone {
-    /// Names it for ever.
+    /// The ID type.
     type Id: Copy + Ord + fmt::Display;
 
-    /// What it is.
+    /// The object kind.
     const KIND: Kind;
 
-    /// How many there may be.
+    /// The maximum number of objects.
     const LIMIT: usize;
 
-    /// Which it is.
+    /// Its ID.
     fn id(&self) -> Self::Id;
 
     /// The entry that last changed it.
     fn version(&self) -> Version;
 
-    /// What people call it.
+    /// Its name.
     fn name(&self) -> &str;
 
-    /// What it is, if objects of several kinds are kept together: each kind has names of its own.
+    /// Its kind, for tables with several kinds. Each kind has its own namespace.
     fn kind(&self) -> Kind {
         Self::KIND
     }
@@ -59,12 +59,12 @@ impl<T: Named> Table<T> {
         &self.objects
     }
 
-    /// The one that people call by a name.
+    /// Looks up an object by name.
     pub(crate) fn by_name(&self, name: &str) -> Option<&T> {
         self.by_kind_and_name(T::KIND, name)
     }
 
-    /// The one of a kind that people call by a name.
+    /// Looks up an object by kind and name.
     pub(crate) fn by_kind_and_name(&self, kind: Kind, name: &str) -> Option<&T> {
         let id = self.ids.get(&(kind, name.to_owned()));
         id.and_then(|id| self.objects.get(id)).map(Arc::as_ref)
@@ -90,14 +90,14 @@ impl<T: Named> Table<T> {
         Ok(())
     }
 
-    /// A copy to change, if the change was made for the version that there is.
+    /// Returns a copy to modify, unless `version` is stale.
     pub(crate) fn to_change(&self, id: T::Id, version: Version) -> Result<T, Rejection> {
         let object = self.objects.get(&id).ok_or_else(|| Rejection::not_found(T::KIND, id))?;
         check_version(T::KIND, id, version, object.version())?;
         Ok(T::clone(object))
     }
 
-    /// Puts an object in, or in place of the one with its id.
+    /// Inserts or replaces an object.
     pub(crate) fn put(&mut self, object: T) {
         let (id, name) = (object.id(), (object.kind(), object.name().to_owned()));
         let old = self.objects.insert(id, Arc::new(object));
@@ -108,7 +108,7 @@ impl<T: Named> Table<T> {
         }
     }
 
-    /// Takes an object out.
+    /// Removes an object.
     pub(crate) fn remove(&mut self, id: T::Id) -> Result<Arc<T>, Rejection> {
         let object = self.objects.remove(&id).ok_or_else(|| Rejection::not_found(T::KIND, id))?;
         self.ids.remove(&(object.kind(), object.name().to_owned()));

@@ -12,21 +12,21 @@ use crate::{Address, NodeId, ServiceId, TaskId, TaskSpec, Timestamp, Version, li
 /// A manager keeps thousands, so this holds only what differs from task to task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Task {
-    /// Which task this is.
+    /// The task's ID.
     pub id: TaskId,
-    /// How it came to be.
+    /// Its immutable fields.
     pub origin: Arc<Origin>,
     /// The entry that last changed it.
     pub version: Version,
     /// When it was last changed.
     pub updated_at: Timestamp,
-    /// The place it fills.
+    /// Its replica slot.
     pub slot: Slot,
-    /// Where it runs, once the scheduler said so.
+    /// Its node, once scheduled.
     pub node: Option<NodeId>,
-    /// Where it should end up. Written by the orchestrator alone.
+    /// The desired state. Written only by the orchestrator.
     pub desired: DesiredState,
-    /// Where it is. Written by the node that runs it, and by the planner before it has one.
+    /// The observed status. Written by its node, or by the planner until it has one.
     pub status: TaskStatus,
     /// When its container first ran; `None` until then.
     pub started_at: Option<Timestamp>,
@@ -34,7 +34,7 @@ pub struct Task {
     pub addresses: Box<[Address]>,
 }
 
-/// What never changes of a task. Tasks that one entry created alike share it.
+/// A task's immutable fields, shared by identical tasks from one entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origin {
     /// The entry that created the task; orders the tasks of a slot.
@@ -56,7 +56,7 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// The one that was `known` if it is the same; otherwise this one is known from now on.
+    /// Reuses `known` if it is equal; otherwise caches this origin there.
     pub(crate) fn shared(self, known: &mut Option<Arc<Self>>) -> Arc<Self> {
         let same = known.take().filter(|known| **known == self);
         Arc::clone(known.insert(same.unwrap_or_else(|| Arc::new(self))))
@@ -72,7 +72,7 @@ impl Deref for Task {
 }
 
 impl Task {
-    /// Whether it has a node and has not ended: it takes up room there.
+    /// Whether it is assigned and not terminal, and so holds resources.
     pub fn is_alive(&self) -> bool {
         self.node.is_some() && !self.status.state.is_terminal()
     }
@@ -84,22 +84,22 @@ pub enum TaskCause {
     /// Its slot is new.
     #[default]
     Created,
-    /// The task before it in the slot ended by itself.
+    /// The slot's previous task exited.
     Restarted,
     /// The service's specification changed.
     Updated,
-    /// The board of the task before it was lost, drained or left, or no longer meets the
+    /// The node of the task before it was lost, drained or left, or no longer meets the
     /// constraints.
     Moved,
-    /// Its board had less to do than the one of the task before it.
+    /// The slot was rebalanced to a less loaded node.
     Balanced,
 }
 
-/// How often tasks of a slot ended by themselves, one after the other. Each task carries it on to
-/// its successor, so that a new leader backs off as the old one did.
+/// A slot's restart counters. Each task passes them to its successor, so backoff survives a leader
+/// change.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restarts {
-    /// How many in a row ended young.
+    /// The number of consecutive early exits.
     pub in_a_row: u32,
     /// How many since the restart policy's window began.
     pub in_window: u64,
@@ -126,7 +126,7 @@ impl Slot {
     }
 }
 
-/// Where a task is on its way. It only ever moves forward in this order.
+/// A task's life cycle state. It only advances, in this order.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -152,18 +152,18 @@ pub enum TaskState {
     Failed,
     /// The node could not run it.
     Rejected,
-    /// Its node was removed, or lost for so long that nobody will hear of it again.
+    /// Its node was removed or is considered permanently lost.
     Orphaned,
 }
 
 impl TaskState {
-    /// Whether nothing more will come.
+    /// Whether the state is final.
     pub fn is_terminal(self) -> bool {
         self >= Self::Complete
     }
 }
 
-/// Where a task should end up. Only ever moves down this list.
+/// A task's desired state. It only advances, in this order.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -177,26 +177,26 @@ pub enum DesiredState {
     Remove,
 }
 
-/// Where a task is.
+/// A task's observed status.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskStatus {
     /// The state.
     pub state: TaskState,
-    /// Since when.
+    /// When it entered this state.
     pub since: Timestamp,
-    /// What is going on, in a person's words ("started", "preparing").
+    /// A human-readable message ("started", "preparing").
     pub message: ArcStr,
     /// What went wrong, or why it waits; empty if nothing did.
     pub error: ArcStr,
     /// The container's exit code, once it ended; 128 + n if signal n ended it.
     pub exit_code: Option<i32>,
-    /// Whether the kernel killed it for want of memory.
+    /// Whether it was OOM-killed.
     pub is_out_of_memory: bool,
     /// The container's process on its node, while it runs.
     pub pid: Option<u32>,
 }
 
-/// A message or an error as a task keeps it: cut to the limit, and at no cost if most tasks say it.
+/// Truncates a task message to the limit. Common messages are interned.
 pub(crate) fn words(text: &str) -> ArcStr {
     static USUAL: [ArcStr; 4] =
         [literal!("started"), literal!("shutdown"), literal!("finished"), literal!("failed")];

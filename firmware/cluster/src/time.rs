@@ -1,4 +1,4 @@
-//! Instants and versions. Both are plain numbers: whoever proposes a command stamps it.
+//! Timestamps and versions. Both are plain numbers; the proposer stamps each command.
 
 use std::{
     fmt,

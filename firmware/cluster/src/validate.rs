@@ -1,4 +1,4 @@
-//! Whether what people ask for makes sense. The API refuses with the same words as the log does.
+//! Spec validation. The API and the state machine share it, so their errors match.
 
 mod container;
 mod document;
@@ -16,11 +16,11 @@ pub use document::document_spec;
 pub use guest::guest;
 use text::{duration, labels, list, optional_duration, text};
 
-/// The networks that a container may ask for on any board.
+/// The networks that a container may ask for on any node.
 const BUILTIN_NETWORKS: [&str; 3] = ["bridge", "host", "none"];
 
-/// Where every board listens itself, and for whom. A service that had one of these would take it away on
-/// all boards.
+/// The ports that nodes listen on, with their purposes. Publishing one would shadow it on every
+/// node.
 const OWN_PORTS: [(u16, &str); 4] = [
     (2_376, "the remote API"),
     (7_420, "cluster traffic"),
@@ -28,7 +28,7 @@ const OWN_PORTS: [(u16, &str); 4] = [
     (7_500, "the built-in registry"),
 ];
 
-/// Checks what a person wants of a service.
+/// Checks the spec of a service.
 pub fn service_spec(spec: &ServiceSpec) -> Result<(), Rejection> {
     match spec.stack() {
         Some(_) => dotted_name(&spec.name)?,
@@ -68,13 +68,13 @@ pub fn service_spec(spec: &ServiceSpec) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Checks what a person wants of a node.
+/// Checks the spec of a node.
 pub fn node_spec(spec: &NodeSpec) -> Result<(), Rejection> {
     text::at_most("name", &spec.name, limits::LABEL_BYTES)?;
     labels("node labels", &spec.labels)
 }
 
-/// Checks what a node says of itself.
+/// Checks a node's description.
 pub fn node_description(description: &NodeDescription) -> Result<(), Rejection> {
     let short = |field: &str, value: &str| text::at_most(field, value, 253);
     short("hostname", &description.hostname)?;
@@ -94,7 +94,7 @@ pub fn node_description(description: &NodeDescription) -> Result<(), Rejection> 
     list("addresses", description.addresses.len(), limits::NODE_ADDRESSES)
 }
 
-/// Checks what a person wants of the cluster.
+/// Checks the spec of the cluster.
 pub fn cluster_spec(spec: &ClusterSpec) -> Result<(), Rejection> {
     if spec.task_history_limit > limits::TASK_HISTORY {
         return Err(Rejection::over("task history", limits::TASK_HISTORY as usize));
@@ -115,7 +115,7 @@ pub fn cluster_spec(spec: &ClusterSpec) -> Result<(), Rejection> {
     spec.shared_address.map_or(Ok(()), shared_address)
 }
 
-/// Whether boards can share this address in their home.
+/// Checks that an address can be the floating IP.
 fn shared_address(ip: IpAddr) -> Result<(), Rejection> {
     let is_a_hosts = match ip {
         IpAddr::V4(ip) => {
@@ -131,7 +131,7 @@ fn shared_address(ip: IpAddr) -> Result<(), Rejection> {
     Err(Rejection::invalid("floating IP", reason))
 }
 
-/// Checks what a person wants of a network.
+/// Checks the spec of a network.
 pub fn network_spec(spec: &NetworkSpec) -> Result<(), Rejection> {
     dotted_name(&spec.name)?;
     if BUILTIN_NETWORKS.contains(&spec.name.as_str()) {
@@ -178,7 +178,7 @@ pub fn network_spec(spec: &NetworkSpec) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Checks what only a network of the home must be.
+/// Checks the rules specific to macvlan and ipvlan networks.
 fn home_network(spec: &NetworkSpec) -> Result<(), Rejection> {
     if spec.is_ingress {
         let reason = "the ingress network must use the overlay driver";

@@ -1,4 +1,4 @@
-//! Schedules are written by people: whatever they write is understood or refused, and soon.
+//! Schedules are user input: any string must be parsed or rejected promptly.
 
 #![expect(clippy::tests_outside_test_module, reason = "this whole program is tests")]
 
@@ -21,14 +21,14 @@ fn rise(times: &[Timestamp]) -> bool {
 
 proptest! {
     #[test]
-    fn whatever_is_written_as_a_schedule_is_understood_or_refused(
+    fn any_schedule_is_parsed_or_rejected(
         text in "\\PC{0,30}", zone in "\\PC{0,20}", after in any::<u64>(),
     ) {
         prop_assert!(rise(&times(text, zone, after)));
     }
 
     #[test]
-    fn the_times_of_a_schedule_follow_each_other(
+    fn scheduled_times_increase(
         text in "([0-9*]{1,2}([,/-][0-9]{1,2}){0,2} ){4}([0-9*]|mon|fri-sat)",
         zone in "UTC|[A-Z]{3}[+-]?[0-9]{1,2}(CEST,M[0-9]{1,2}.[0-6].[0-7],M1?[0-9].[1-5].0/3)?",
         after in 0..4_102_444_800_000_u64,

@@ -1,4 +1,4 @@
-//! Commands about accesses.
+//! Commands about client credentials.
 
 use super::Stamp;
 use crate::{Access, AccessId, Applied, ClusterState, Outcome, Rejection, validate};
@@ -9,7 +9,7 @@ impl ClusterState {
         if access.has_expired(stamp.at) {
             return Err(Rejection::invalid("expiry", "the expiry time is in the past"));
         }
-        // Those that ran out make room, and their names are free again.
+        // Expired credentials release their names and do not count towards the limit.
         let mut accesses = self.accesses.clone();
         let expired = accesses.all().values().filter(|known| known.has_expired(stamp.at));
         for id in expired.map(|known| known.id).collect::<Vec<_>>() {
@@ -34,7 +34,7 @@ mod tests {
     };
 
     #[test]
-    fn a_name_is_free_again_when_its_access_ran_out_or_was_withdrawn() {
+    fn expired_or_revoked_credentials_release_their_name() {
         let mut state = founded();
         let mut add = |at, id: u128, expires_at: u64| {
             let access = Access { id: access_id(id), ..access("laptop", expires_at) };

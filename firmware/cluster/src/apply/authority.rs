@@ -1,4 +1,4 @@
-//! Commands about what the cluster signs and locks with.
+//! Commands about the CA and the unlock key.
 
 use std::sync::Arc;
 
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn the_authority_before_is_trusted_until_no_node_needs_it() {
+    fn the_previous_ca_is_trusted_until_no_node_needs_it() {
         let mut state = founded();
         assert_eq!(state.cluster().and_then(crate::Cluster::authority_digest), None);
         assert_eq!(replace(&mut state, 7), Ok(Applied::Done));
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_is_replaced_by_one_change_at_a_time_and_not_without_end() {
+    fn ca_rotations_are_serialized_and_limited() {
         let mut state = founded();
         let version = Version(99);
         let authority =
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn the_unlock_key_is_set_and_taken_away_and_never_shown_by_accident() {
+    fn the_unlock_key_is_set_cleared_and_redacted() {
         let mut state = founded();
         let key = Some(UnlockKey([9; 32]));
         let set = |key: &Option<UnlockKey>| Command::SetUnlockKey { key: key.clone() };

@@ -73,7 +73,7 @@ impl ClusterState {
         self.documents.remove(id).map(|_| Applied::Done)
     }
 
-    /// Whether the documents that a service names exist.
+    /// Checks that a service's secrets and configs exist.
     pub(super) fn check_documents(&self, spec: &ServiceSpec) -> Result<(), Rejection> {
         for file in &spec.task.container.documents {
             let document = self.documents.all().get(&file.id);
@@ -103,8 +103,8 @@ impl ClusterState {
         })
     }
 
-    /// Gives the services that use a document its new content, as any change of theirs is rolled out.
-    /// Those that are told by a signal stay as they are: their boards always get the newest.
+    /// Starts a rolling update of the services that use a secret or config. Skips services with a
+    /// reload signal, whose nodes always receive the latest content.
     fn roll_out_document(&mut self, id: DocumentId, stamp: Stamp) -> Result<(), Rejection> {
         let users: Vec<Arc<Service>> = self.users_of(id).cloned().collect();
         for service in users.iter().filter(|service| service.spec.task.reload_signal.is_none()) {

@@ -36,7 +36,7 @@ impl ClusterState {
         Ok(if is_changed { Applied::Done } else { Applied::Unchanged })
     }
 
-    /// Forgets that a node held anything.
+    /// Removes a node from the holders of every image.
     pub(super) fn drop_holder(&mut self, node: NodeId) {
         self.drop_unreported(node, &BTreeMap::new());
     }
@@ -60,8 +60,8 @@ impl ClusterState {
     }
 }
 
-/// What is known of an image after `node` reported it. Several holders may know it by different
-/// names; the names of a sole holder are all there are.
+/// Merges `node`'s report into an image record. The names of several holders are combined; a sole
+/// holder's names replace the recorded ones.
 fn merged(old: Option<&Image>, reported: &Image, node: NodeId) -> Image {
     let mut image = Image { holders: BTreeSet::from([node]), ..reported.clone() };
     if let Some(old) = old {

@@ -1,4 +1,4 @@
-//! Commands about networks, and the last word on who has which address.
+//! Commands about networks, and the authoritative check of address allocations.
 
 use std::net::SocketAddr;
 
@@ -22,7 +22,7 @@ impl ClusterState {
         validate::network_spec(spec)?;
         let replaced = self.ingress().filter(|_| spec.is_ingress).map(|ingress| ingress.id);
         if let Some(ingress) = replaced {
-            // There is always one: who wants another puts it in its place, while nothing uses it.
+            // An ingress network always exists. It can only be replaced, and only while unused.
             self.check_unused(ingress)?;
         }
         for wanted in &spec.subnets {
@@ -109,7 +109,7 @@ impl ClusterState {
         self.change_node(id, stamp, |node| std::mem::replace(&mut node.number, number) != number)
     }
 
-    /// Whatever a plan was made from, no address is given twice, and none that its network has not.
+    /// Rejects duplicate and out-of-subnet addresses, however stale the plan was.
     pub(super) fn check_addresses(&self, addresses: &[Address]) -> Result<(), Rejection> {
         for (index, address) in addresses.iter().enumerate() {
             let network = self.networks.all().get(&address.network);
@@ -139,7 +139,7 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Whether no other network has any of these addresses.
+    /// Rejects a subnet that overlaps another network.
     fn check_subnet(&self, subnet: Subnet, except: NetworkId) -> Result<(), Rejection> {
         for network in self.networks.all().values().filter(|network| network.id != except) {
             let wanted = network.spec.subnets.iter().map(|spec| spec.subnet);
@@ -152,7 +152,7 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Whether no board is on a network with any of these addresses.
+    /// Rejects a subnet that overlaps a node's host network.
     fn check_boards_subnets(&self, subnet: Subnet) -> Result<(), Rejection> {
         for node in self.nodes.values() {
             let theirs = node.description.networks.iter();
@@ -164,7 +164,7 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Whether containers can have these addresses of the home: no board has one of them.
+    /// Rejects a LAN address range that contains a node's address.
     fn check_range(&self, wanted: &SubnetSpec) -> Result<(), Rejection> {
         let range = wanted.range.unwrap_or(wanted.subnet);
         for node in self.nodes.values() {
@@ -182,7 +182,7 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Refuses if services name the network, or containers are there.
+    /// Fails if services or containers use the network.
     pub(super) fn check_unused(&self, id: NetworkId) -> Result<(), Rejection> {
         let Some(network) = self.networks.all().get(&id) else { return Ok(()) };
         let is_its = |target: &str| self.network(target).is_some_and(|named| named.id == id);

@@ -129,8 +129,8 @@ impl ClusterState {
         Ok(Applied::Done)
     }
 
-    /// Says of the tasks that wait for a node with their local volume that they do, and no longer
-    /// when it is back.
+    /// Sets the status message of tasks that wait for the node with their local volume, and clears
+    /// it when the node returns.
     pub(super) fn explain_volumes(&mut self, id: NodeId, stamp: Stamp) {
         let Some(node) = self.node(id).cloned() else { return };
         let is_running = |task: &&Arc<Task>| task.started_at.is_some() && task.is_alive();
@@ -199,7 +199,7 @@ impl ClusterState {
         Ok(Applied::Done)
     }
 
-    /// A board that `parted` from the cluster has none of its images and tasks any more.
+    /// Releases the images and tasks of a node that left or was removed.
     fn forget_board(&mut self, id: NodeId, parted: &str, stamp: Stamp) {
         self.drop_holder(id);
         self.remove_guests_of(id);
@@ -219,8 +219,8 @@ impl ClusterState {
         }
     }
 
-    /// Refuses to remove a manager if the managers that are there could not decide without it. That
-    /// holds for one that is down, too: it may just have come back, and be what makes the quorum.
+    /// Rejects removing a manager if the remaining live managers would have no quorum. This
+    /// includes a manager marked down, which may have just returned and be completing the quorum.
     fn check_quorum_without(&self, node: &Node) -> Result<(), Rejection> {
         if node.role != Role::Manager {
             return Ok(());
@@ -240,7 +240,7 @@ impl ClusterState {
         })
     }
 
-    /// Makes a change to a node and stamps it, if `change` says that it changed something.
+    /// Applies `change` to a node, and stamps the node if it returns true.
     pub(super) fn change_node(
         &mut self,
         id: NodeId,
@@ -258,7 +258,7 @@ impl ClusterState {
         Ok(Applied::Done)
     }
 
-    /// Why there is no such node.
+    /// The rejection for a missing node: removed or unknown.
     pub(super) fn no_node(&self, id: NodeId) -> Rejection {
         if self.removed_nodes.contains_key(&id) {
             return Rejection::NodeRemoved { id };

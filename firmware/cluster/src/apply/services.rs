@@ -64,7 +64,7 @@ impl ClusterState {
             let status = roll_out(UpdateState::Updating, "update in progress", stamp);
             service.update_status = (!spec.mode.is_job()).then_some(status);
         } else if is_paused && service.spec.mode == spec.mode {
-            // A person looked at it and said "go on"; scaling alone does not say that.
+            // An explicit update resumes a paused rollout; scaling alone does not.
             service.update_status = Some(roll_out(UpdateState::Updating, "update resumed", stamp));
         } else if !is_changed {
             return Ok(Applied::Unchanged);
@@ -95,7 +95,7 @@ impl ClusterState {
         let old = mem::replace(&mut service.spec, *previous);
         service.previous_spec = Some(Box::new(old));
         if service.spec.mode.is_job() {
-            // It runs once more, as after each change.
+            // A job runs again after every change.
             service.spec_version = stamp.version;
         } else if is_same_task {
             let mut status = roll_out(UpdateState::RollbackCompleted, message, stamp);
@@ -146,7 +146,7 @@ impl ClusterState {
         Ok(Applied::Done)
     }
 
-    /// A port that answers on every board belongs to one service alone.
+    /// Rejects conflicts over ingress ports, each of which belongs to one service.
     pub(super) fn check_ports(&self, id: ServiceId, ports: &[PortConfig]) -> Result<(), Rejection> {
         let wanted: Vec<_> = ports.iter().filter(|port| port.published != 0).collect();
         if wanted.is_empty() {
@@ -154,7 +154,7 @@ impl ClusterState {
         }
         // The ingress proxy yields its ports.
         for other in self.services().values().filter(|it| it.id != id && it.id != PROXY_SERVICE) {
-            // What it asks for, and what was chosen for it.
+            // Both requested and allocated ports count.
             let theirs = other.spec.endpoint.ports.iter().chain(&other.endpoint.ports);
             let clash = theirs
                 .filter(|port| port.published != 0)
@@ -169,7 +169,7 @@ impl ClusterState {
     }
 }
 
-/// Two host ports may clash: the scheduler puts them on different boards.
+/// Two host-mode ports never conflict, because the scheduler places them on different nodes.
 fn is_clash(one: &PortConfig, other: &PortConfig) -> bool {
     one.published == other.published
         && one.protocol == other.protocol

@@ -138,8 +138,8 @@ impl ClusterState {
         Ok(Applied::Done)
     }
 
-    /// Takes over what a node says of its tasks. What does not apply is left out: the node speaks
-    /// of a task that is forgotten or another's, or says late what the cluster knows better.
+    /// Applies a node's task reports. Ignores stale reports and those for removed tasks or another
+    /// node's tasks.
     pub(super) fn report_tasks(
         &mut self,
         node: NodeId,
@@ -209,8 +209,8 @@ impl ClusterState {
         Ok(task)
     }
 
-    /// The last word on where a slot may be filled: whatever a plan was made from, no task starts
-    /// without the data of its local volumes.
+    /// Rejects a placement that separates a task from its local volumes, however stale the plan
+    /// was.
     fn check_place(
         &self,
         (service, spec, slot): (ServiceId, &TaskSpec, Slot),
@@ -222,7 +222,7 @@ impl ClusterState {
         self.service(service).map_or(Ok(()), |it| self.check_volumes((it, spec, slot), node))
     }
 
-    /// The last word on capacity: whatever a plan was made from, a node never gets more than it has.
+    /// Rejects a placement that overcommits a node, however stale the plan was.
     fn check_room(&self, id: NodeId, needs: &ResourceLimits) -> Result<(), Rejection> {
         let node = self.node(id).ok_or_else(|| self.no_node(id))?;
         let reserved = self.reserved_on(id);
@@ -240,8 +240,8 @@ impl ClusterState {
     }
 }
 
-/// What a report makes of a task's status. Its time is never later than the entry's: back-off and
-/// roll-outs count from it, and a board's clock may be ahead.
+/// A task's status after a report. Its time is clamped to the entry's, because backoff and rollouts
+/// count from it and a node's clock may be ahead.
 fn next_status(task: &Task, reported: &TaskStatus, stamp: Stamp) -> TaskStatus {
     let since = if task.status.state == reported.state {
         task.status.since
@@ -256,8 +256,8 @@ fn next_status(task: &Task, reported: &TaskStatus, stamp: Stamp) -> TaskStatus {
     }
 }
 
-/// Whether a status may follow another: the state goes forward, or stays while its details change.
-/// An ended task stays as it ended.
+/// Whether a transition is valid: the state advances, or only its details change. A terminal status
+/// is final.
 fn is_forward(current: &TaskStatus, next: &TaskStatus) -> bool {
     if current.state.is_terminal() {
         return false;

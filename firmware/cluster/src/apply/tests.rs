@@ -26,7 +26,7 @@ fn status(state: u8, since: u64) -> TaskStatus {
     TaskStatus { state, since: at(since), ..TaskStatus::default() }
 }
 
-/// Commands about few objects, so that they meet.
+/// Commands over few objects, to provoke conflicts.
 fn command() -> impl Strategy<Value = Command> {
     prop_oneof![node_command(), service_command(), task_command(), report_command()]
 }
@@ -163,7 +163,7 @@ fn entries() -> impl Strategy<Value = Vec<Entry>> {
 
 proptest! {
     #[test]
-    fn the_same_entries_make_the_same_bytes_and_snapshots_change_nothing(
+    fn apply_is_deterministic_across_snapshots(
         entries in entries(),
         cut in any::<prop::sample::Index>(),
     ) {
@@ -181,7 +181,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_is_applied_states_go_forward_and_boards_are_not_over_full(entries in entries()) {
+    fn task_states_only_advance_and_nodes_are_never_overcommitted(entries in entries()) {
         let mut state = founded();
         for entry in &entries {
             let before = state.clone();
@@ -204,7 +204,7 @@ proptest! {
 }
 
 #[test]
-fn a_cluster_is_founded_once() {
+fn a_cluster_is_bootstrapped_once() {
     let mut state = founded();
     let founded = state.cluster().unwrap();
     assert_eq!((founded.founder, founded.created_at), (node_id(1), at(1_000)));
@@ -236,7 +236,7 @@ fn a_rejected_command_does_not_undo_the_others() {
 }
 
 #[test]
-fn an_entry_holds_only_so_many_commands() {
+fn commands_per_entry_are_limited() {
     let mut state = founded();
     let commands = vec![Command::RemoveTask { id: task_id(1) }; limits::COMMANDS + 1];
     let outcomes = apply(&mut state, 1_000, commands);
@@ -273,7 +273,7 @@ fn the_clusters_settings_change_by_version_and_within_limits() {
 }
 
 #[test]
-fn a_visitor_chooses_the_owners_password_once_and_in_the_first_hour() {
+fn a_visitor_sets_the_admin_password_once_within_the_first_hour() {
     let set = |byte, is_visitors| Command::SetOwnerPassword {
         password: PasswordHash { rounds: 1, salt: [byte; 16], hash: [byte; 32] },
         is_visitors,

@@ -4,16 +4,16 @@ use serde::de::{self, DeserializeSeed, Visitor, value::U32Deserializer};
 
 use super::FormatError;
 
-/// Structs and lists may lie within each other this deep.
+/// The maximum nesting depth.
 const DEPTH: u8 = 64;
 
 /// Reads values, one after the other.
 #[derive(Debug)]
 pub(super) struct Decoder<'a> {
     rest: &'a [u8],
-    /// What is not there reads as zeros: the fields that the writer did not know or need.
+    /// Set while decoding fields that the writer omitted, which read as zeros.
     is_absent: bool,
-    /// Whether what this firmware does not know is an error.
+    /// Whether unknown fields are errors.
     is_strict: bool,
     depth: u8,
     /// Set when structs have no header: the number of fields of each struct and variant, by name.
@@ -25,7 +25,7 @@ impl<'a> Decoder<'a> {
         Self { rest: bytes, is_absent: false, is_strict, depth: 0, field_counts: None }
     }
 
-    /// The one value that the bytes are.
+    /// Decodes one value and rejects trailing bytes.
     pub(super) fn whole<T: de::Deserialize<'a>>(mut self) -> Result<T, FormatError> {
         let value = T::deserialize(&mut self)?;
         match self.rest.len() {
@@ -81,8 +81,8 @@ impl<'a> Decoder<'a> {
         T::try_from(value).map_err(|_| malformed("a number is too large"))
     }
 
-    /// The length of a list or text. Each of their parts has at least a byte, but for those of a
-    /// type without content, of which nothing here keeps lists.
+    /// Reads the length of a list or string. Every element takes at least one byte, because no list
+    /// holds a zero-sized type.
     fn length(&mut self) -> Result<usize, FormatError> {
         let length = self.number()?;
         if length > self.rest.len() {

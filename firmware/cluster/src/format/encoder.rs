@@ -10,9 +10,9 @@ use super::{
 /// Writes values, one after the other.
 #[derive(Debug, Default)]
 pub(super) struct Encoder {
-    /// What was written.
+    /// The output.
     pub(super) bytes: Vec<u8>,
-    /// What of the vocabulary was used, if that is asked for.
+    /// The fields and variants used, if tracking is enabled.
     pub(super) used: Option<Used>,
 }
 
@@ -33,7 +33,7 @@ impl Encoder {
 
     fn variant(&mut self, name: &'static str, index: u32, variant: &'static str) {
         self.number(u128::from(index));
-        // The first variant is a type's zero, which those read who do not know the type.
+        // The first variant is the type's zero, which readers accept without knowing the type.
         if let Some(used) = &mut self.used
             && index > 0
         {
@@ -58,12 +58,12 @@ const fn zigzag(value: i128) -> u128 {
     ((value << 1) ^ (value >> 127)).cast_unsigned()
 }
 
-/// The fields of a struct on their way out.
+/// A struct being encoded.
 pub(super) struct Fields<'a> {
     encoder: &'a mut Encoder,
     name: Name,
     begin: usize,
-    /// Where the last field ends that is not zero, its name, and how many fields there are up to it.
+    /// The end offset and name of the last non-zero field, and the field count up to it.
     end: usize,
     last: &'static str,
     count: usize,
@@ -97,7 +97,7 @@ impl Fields<'_> {
                 used.note(name, count, last);
             }
         }
-        // The head was written behind the fields and belongs before them.
+        // Move the header, which was written last, in front of the fields.
         encoder.bytes[begin..].rotate_left(length);
     }
 }

@@ -1,4 +1,4 @@
-//! Finds out what a type can say, by reading it from nothing until every variant was seen.
+//! Discovers a type's schema by deserializing dummy values until every variant has been visited.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use serde::de::{self, DeserializeOwned, DeserializeSeed, Visitor, value::U32Dese
 
 use super::{FormatError, Vocabulary, vocabulary::Name};
 
-/// Everything that values of a type can say.
+/// All fields and variants reachable from a type.
 ///
 /// # Panics
-/// If the type checks what it reads, or contains itself.
+/// If the type validates its input or is recursive.
 pub fn survey<T: DeserializeOwned>() -> Vocabulary {
     let mut surveyor = Surveyor::default();
     loop {
@@ -24,11 +24,11 @@ pub fn survey<T: DeserializeOwned>() -> Vocabulary {
 #[derive(Default)]
 struct Surveyor {
     found: Vocabulary,
-    /// Where in the type it is: each struct or variant, and which of its parts.
+    /// The current position: each enclosing struct or variant, with the field index.
     path: Vec<(Name, usize)>,
-    /// The variant to look at next, for each place where an enum stands.
+    /// The next variant to visit, for each occurrence of an enum.
     next: BTreeMap<Vec<(Name, usize)>, u32>,
-    /// Whether somewhere below a variant was not looked at yet.
+    /// Whether a nested variant is still unvisited.
     has_more: bool,
 }
 
@@ -151,7 +151,7 @@ impl<'de> de::VariantAccess<'de> for Choice<'_> {
     }
 }
 
-/// What has no parts reads as nothing.
+/// Scalars deserialize as dummy values.
 macro_rules! plain {
     ($($method:ident: $visit:ident($($value:expr)?)),* $(,)?) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormatError> {
@@ -244,7 +244,7 @@ impl<'de> de::Deserializer<'de> for &mut Surveyor {
         self.fields(Name { of: name, variant: "" }, fields.len(), visitor)
     }
 
-    /// Looks at the next variant, until nothing new is below it; then at the one after.
+    /// Visits a variant until its nested variants are exhausted, then advances.
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         name: &'static str,

@@ -1,5 +1,4 @@
-//! The encoding itself, on types of its own: the same ones as an older and as a newer firmware have
-//! them.
+//! Tests of the encoding, on old and new versions of the same types.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -72,7 +71,7 @@ fn new_lamp() -> new::Lamp {
 }
 
 #[test]
-fn what_an_older_firmware_wrote_reads_with_new_fields_empty() {
+fn old_data_decodes_with_new_fields_zeroed() {
     assert_eq!(decode_whole::<new::Lamp>(&encode(&old_lamp())), Ok(new_lamp()));
     let nothing = encode(&old::Lamp::default());
     assert_eq!(nothing, [0], "what is zero is not written");
@@ -80,7 +79,7 @@ fn what_an_older_firmware_wrote_reads_with_new_fields_empty() {
 }
 
 #[test]
-fn new_fields_that_nobody_uses_do_not_show() {
+fn unused_new_fields_are_not_encoded() {
     assert_eq!(encode(&new_lamp()), encode(&old_lamp()));
     assert_eq!(decode_whole(&encode(&new_lamp())), Ok(old_lamp()));
 }
@@ -100,7 +99,7 @@ fn new_fields_in_use_are_skipped_or_refused_as_the_reader_chooses() {
 }
 
 #[test]
-fn a_new_variant_is_told_from_damage() {
+fn an_unknown_variant_is_distinguished_from_corruption() {
     let bytes = encode(&new::Lamp { colour: new::Colour::Rainbow(3), ..new_lamp() });
     let refused = decode::<old::Lamp>(&bytes);
     assert!(matches!(refused, Err(FormatError::Newer(_))), "{refused:?}");
@@ -109,7 +108,7 @@ fn a_new_variant_is_told_from_damage() {
 }
 
 #[test]
-fn a_vocabulary_says_what_an_older_firmware_would_not_understand() {
+fn a_vocabulary_detects_unsupported_fields() {
     let (old, new) = (survey::<old::Lamp>(), survey::<new::Lamp>());
     assert_eq!(old.lacks(&used(&new_lamp())), None);
     let shaded = new::Lamp { colour: new::Colour::Shade { red: 0, green: 1 }, ..new_lamp() };
@@ -124,7 +123,7 @@ fn a_vocabulary_says_what_an_older_firmware_would_not_understand() {
 }
 
 #[test]
-fn this_firmware_knows_its_own_words() {
+fn this_firmware_supports_all_its_commands() {
     for command in every_command() {
         assert_eq!(Vocabulary::own().lacks(&used(&command)), None, "{command:?}");
     }
@@ -143,7 +142,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_reading_panic(
+    fn decoding_corrupt_bytes_never_panics(
         flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..20)
     ) {
         let mut bytes = encode(&every_command());
@@ -157,7 +156,7 @@ proptest! {
     }
 
     #[test]
-    fn noise_is_no_command(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn decoding_random_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let _ = decode::<Vec<Command>>(&bytes);
     }
 }

@@ -1,30 +1,30 @@
-//! What a firmware has words for: how many fields of each struct and variants of each enum it knows.
+//! Schema capabilities: how many fields of each struct and variants of each enum a firmware
+//! supports.
 //!
-//! It is taken from the types themselves, so that nobody has to count versions. Each board tells its
-//! own; what somebody wants to change is held against those of the boards that are there.
+//! They are derived from the types, so no version numbers need maintaining. Each node announces its
+//! own, and proposals are checked against those of the live nodes.
 
 use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
-/// How many fields and variants of each type a firmware knows. Types go by a number made of their
-/// names, which is all that has to be compared.
+/// The number of supported fields or variants of each type, keyed by a hash of its name.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vocabulary(BTreeMap<u32, u16>);
 
 impl Vocabulary {
-    /// Whether nothing is said. Boards that are made up in tests say nothing of themselves.
+    /// Whether it is empty, as for stub nodes in tests.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Takes up that a type has at least so many parts.
+    /// Records that a type has at least `count` fields or variants.
     pub(super) fn add(&mut self, name: Name, count: usize) {
         let known = self.0.entry(name.number()).or_default();
         *known = (*known).max(u16::try_from(count).unwrap_or(u16::MAX));
     }
 
-    /// What of a value a firmware with this vocabulary would not understand, if anything.
+    /// A used field or variant that this vocabulary does not support, if any.
     pub fn lacks(&self, used: &Used) -> Option<Unknown> {
         used.0.iter().find_map(|(name, (count, last))| {
             let known = self.0.get(&name.number()).copied().unwrap_or_default();
@@ -39,12 +39,12 @@ impl fmt::Debug for Vocabulary {
     }
 }
 
-/// What of the vocabulary a value makes use of: of each type the last part, and its place.
+/// The last field or variant of each type that a value uses, with its position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Used(BTreeMap<Name, (usize, &'static str)>);
 
 impl Used {
-    /// Notes the use of the part at a place, counted from 1.
+    /// Records the use of a field or variant at a 1-based position.
     pub(super) fn note(&mut self, name: Name, place: usize, part: &'static str) {
         let last = self.0.entry(name).or_default();
         if last.0 < place {
@@ -69,7 +69,7 @@ impl Name {
     }
 }
 
-/// Something that a firmware has no word for.
+/// An unsupported field or variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unknown {
     name: Name,

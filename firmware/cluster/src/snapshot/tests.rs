@@ -17,18 +17,17 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What boards have on disk and on the wire is read for ever: a field that was moved, removed or
-/// changed its type reads as something else than it was. New fields are zero in what is old, so these
-/// stay as they are when one is added.
+/// Stored and transmitted data must stay readable. Moving, removing or retyping a field breaks this
+/// test. New fields decode as zero, so adding one needs no new fixture.
 #[test]
-fn the_bytes_of_a_snapshot_are_read_for_ever() {
+fn frozen_snapshots_stay_readable() {
     let bytes = frozen(include_str!("state.hex"));
     let now = encode(&full_state());
     assert!(decode(&bytes).is_ok_and(|state| state == full_state()), "now it is {}", hex(&now));
 }
 
 #[test]
-fn the_bytes_of_an_entry_are_read_for_ever() {
+fn frozen_entries_stay_readable() {
     let mut first = every_command();
     let guests = first.split_off(36);
     let moving = first.split_off(35);
@@ -59,7 +58,7 @@ fn every_command_reads_back_as_itself_and_has_kept_its_number() {
 }
 
 #[test]
-fn a_snapshot_reads_back_as_what_it_was_made_of() {
+fn snapshots_round_trip() {
     for state in [ClusterState::default(), full_state()] {
         let again = decode(&encode(&state)).unwrap();
         assert_eq!(again, state);
@@ -69,7 +68,7 @@ fn a_snapshot_reads_back_as_what_it_was_made_of() {
 }
 
 #[test]
-fn tasks_share_what_they_run_with_their_service_after_reading_back() {
+fn decoded_tasks_share_their_service_spec() {
     let again = decode(&encode(&full_state())).unwrap();
     let service = again.service(service_id(7)).unwrap();
     let tasks: Vec<_> = again.tasks_of(service.id).collect();
@@ -88,7 +87,7 @@ fn a_cut_off_snapshot_is_refused_at_every_length() {
 }
 
 #[test]
-fn a_snapshot_with_something_behind_it_is_refused() {
+fn trailing_bytes_are_rejected() {
     let mut bytes = encode(&full_state());
     bytes.push(0);
     assert!(matches!(decode(&bytes), Err(DecodeError::Format(FormatError::Malformed(_)))));
@@ -96,7 +95,7 @@ fn a_snapshot_with_something_behind_it_is_refused() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_reading_panic(
+    fn decoding_corrupt_bytes_never_panics(
         flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..20)
     ) {
         let mut bytes = encode(&full_state());

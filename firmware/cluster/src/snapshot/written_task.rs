@@ -58,7 +58,7 @@ impl WrittenTask {
         }
     }
 
-    /// The task, which shares with others what it did before it was written.
+    /// Rebuilds the task and restores the sharing of its origin.
     pub(crate) fn read(self, origins: &mut Origins) -> Task {
         let Self { created, created_at, service, service_name, spec_version, spec, .. } = self;
         let Self { id, version, updated_at, slot, node, desired, started_at, .. } = self;

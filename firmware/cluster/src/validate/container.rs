@@ -1,4 +1,4 @@
-//! Whether a container's specification makes sense.
+//! Validation of container specs.
 
 use std::collections::BTreeSet;
 
@@ -118,7 +118,7 @@ fn mounts(mounts: &[Mount]) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// A volume's name becomes the name of a folder.
+/// A volume's name becomes the name of a directory.
 fn volume_name(name: &str) -> Result<(), Rejection> {
     let name = &crate::volume::source::expand(name, &[(".Task.Slot", "1"), (".Service.Name", "s")]);
     if name.contains("{{") {

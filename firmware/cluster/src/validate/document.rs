@@ -1,11 +1,11 @@
-//! Whether secrets and configs make sense, and where containers get them.
+//! Validation of secrets, configs and their mount targets.
 
 use std::collections::BTreeSet;
 
 use super::text::{at_most, labels, list, text};
 use crate::{DocumentFile, DocumentSpec, Rejection, limits};
 
-/// Checks what a person wants of a secret or a config.
+/// Checks the spec of a secret or a config.
 pub fn document_spec(spec: &DocumentSpec) -> Result<(), Rejection> {
     let DocumentSpec { kind, name, labels: given, content, .. } = spec;
     let is_outer = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);

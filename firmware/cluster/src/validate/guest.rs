@@ -1,9 +1,9 @@
-//! What boards say of their containers on networks of the cluster.
+//! Validation of standalone containers on overlay networks.
 
 use super::text::{at_most, list};
 use crate::{Guest, Rejection, limits};
 
-/// Bytes in a name that others look a container up by: more than a name server is asked for.
+/// The maximum length of a container's DNS name, enough for any query.
 const NAME_BYTES: usize = 255;
 
 /// Checks a guest.

@@ -24,7 +24,7 @@ fn port(target: u16, published: u16) -> PortConfig {
 }
 
 #[test]
-fn what_makes_sense_is_accepted() {
+fn valid_specs_are_accepted() {
     assert_eq!(service_spec(&spec("web")), Ok(()));
     assert_eq!(service_spec(&full_spec()), Ok(()));
 }
@@ -85,7 +85,7 @@ fn ports_have_a_number_and_are_published_once() {
 }
 
 #[test]
-fn no_service_takes_a_port_that_boards_need_themselves() {
+fn reserved_ports_cannot_be_published() {
     assert_eq!(
         error(|spec| spec.endpoint.ports = vec![port(443, 7_443)]),
         "invalid published port: port 7443 is reserved for the HTTPS dashboard: choose another \
@@ -103,7 +103,7 @@ fn no_service_takes_a_port_that_boards_need_themselves() {
 }
 
 #[test]
-fn constraints_and_preferences_name_what_there_is() {
+fn unknown_placement_attributes_are_rejected() {
     let constraint = Constraint {
         attribute: "node.colour".to_owned(),
         operator: ConstraintOperator::Equal,
@@ -120,7 +120,7 @@ fn constraints_and_preferences_name_what_there_is() {
 }
 
 #[test]
-fn whether_a_volume_may_be_left_is_said_in_one_of_two_words() {
+fn the_volume_label_is_keep_or_leave() {
     for good in ["keep", "leave"] {
         let mut spec = spec("db");
         spec.labels.insert(VOLUME_LABEL.to_owned(), good.to_owned());
@@ -192,7 +192,7 @@ fn nothing_holds_a_nul() {
 }
 
 #[test]
-fn odd_words_of_a_container_are_refused() {
+fn invalid_container_fields_are_rejected() {
     let refused: [fn(&mut TaskSpec); 5] = [
         |task| task.container.environment.push("=1".to_owned()),
         |task| task.container.capabilities_added.push("CAP NET".to_owned()),
@@ -222,7 +222,7 @@ fn lists_texts_and_the_whole_are_limited() {
 }
 
 #[test]
-fn a_board_may_not_say_endlessly_much_of_itself() {
+fn node_descriptions_are_bounded() {
     let description = NodeDescription {
         addresses: vec!["10.0.0.1:1".parse().unwrap(); limits::NODE_ADDRESSES + 1],
         ..NodeDescription::default()

@@ -47,7 +47,7 @@ fn with_user() -> ClusterState {
 }
 
 #[test]
-fn secrets_and_configs_have_names_of_their_own() {
+fn secrets_and_configs_have_separate_namespaces() {
     let mut state = founded();
     assert!(create(&mut state, 1, document(DocumentKind::Secret, "site.conf", b"a")).is_ok());
     assert!(create(&mut state, 2, document(DocumentKind::Config, "site.conf", b"b")).is_ok());
@@ -58,7 +58,7 @@ fn secrets_and_configs_have_names_of_their_own() {
 }
 
 #[test]
-fn a_document_is_neither_empty_nor_too_large_nor_are_all_together() {
+fn secret_and_config_sizes_are_limited() {
     let mut state = founded();
     let mut sized = |id, kind, size| {
         create(&mut state, id, document(kind, &format!("d{id}"), &vec![1; size])).is_ok()
@@ -75,7 +75,7 @@ fn a_document_is_neither_empty_nor_too_large_nor_are_all_together() {
 }
 
 #[test]
-fn a_document_that_a_service_uses_stays() {
+fn a_secret_in_use_cannot_be_removed() {
     let mut state = with_user();
     let remove = Command::RemoveDocument { id: document_id(1) };
     let refused = apply_one(&mut state, 3_000, remove.clone()).unwrap_err().to_string();
@@ -88,7 +88,7 @@ fn a_document_that_a_service_uses_stays() {
 }
 
 #[test]
-fn a_new_content_is_rolled_out_and_the_old_one_can_be_gone_back_to() {
+fn new_content_is_rolled_out_and_can_be_rolled_back() {
     let mut state = with_user();
     let content = |state: &ClusterState| {
         let service = state.service(service_id(8)).unwrap();
@@ -110,7 +110,7 @@ fn a_new_content_is_rolled_out_and_the_old_one_can_be_gone_back_to() {
 }
 
 #[test]
-fn documents_and_who_uses_them_outlive_a_snapshot() {
+fn secrets_and_their_references_survive_a_snapshot() {
     let mut state = with_user();
     update(&mut state, 1, document(DocumentKind::Secret, "password", b"new")).unwrap();
     assert_eq!(snapshot::decode(&snapshot::encode(&state)).unwrap(), state);
@@ -130,7 +130,7 @@ fn labels_change_without_a_roll_out_and_names_do_not_change() {
 }
 
 #[test]
-fn what_is_in_a_document_is_not_written_into_logs() {
+fn debug_output_redacts_secret_content() {
     let command = Command::CreateDocument {
         id: document_id(1),
         spec: Box::new(document(DocumentKind::Secret, "password", b"hunter2")),
@@ -140,7 +140,7 @@ fn what_is_in_a_document_is_not_written_into_logs() {
 }
 
 #[test]
-fn a_service_that_is_told_by_a_signal_is_not_rolled() {
+fn a_service_with_a_reload_signal_is_not_updated() {
     let mut state = founded();
     create(&mut state, 1, document(DocumentKind::Secret, "password", b"old")).unwrap();
     let mut spec = Box::new(user(&state));

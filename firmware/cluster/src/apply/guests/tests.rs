@@ -10,7 +10,7 @@ fn address(last: u8) -> Address {
     Address { network: network_id(1), ip: IpAddr::from([10, 1, 0, last]) }
 }
 
-/// The sample cluster with a second node, and the network 1 of 10.1.0.0/24 which takes guests.
+/// The sample cluster with a second node and attachable network 1 (10.1.0.0/24).
 fn open() -> ClusterState {
     let mut state = founded();
     let create = |number: u128, is_attachable| {
@@ -52,7 +52,7 @@ fn addresses(state: &ClusterState, number: u128) -> Vec<Address> {
 }
 
 #[test]
-fn a_guest_has_addresses_that_nobody_else_gets_until_it_is_gone() {
+fn guest_addresses_are_reserved_until_removal() {
     let mut state = open();
     assert_eq!(put(&mut state, guest(1, 1, &[])), Ok(Applied::Done));
     assert_eq!(put(&mut state, guest(1, 1, &[])), Ok(Applied::Unchanged));
@@ -70,7 +70,7 @@ fn a_guest_has_addresses_that_nobody_else_gets_until_it_is_gone() {
 }
 
 #[test]
-fn a_network_takes_guests_only_if_it_was_created_so() {
+fn only_attachable_networks_accept_guests() {
     let refused = put(&mut open(), guest(1, 2, &[])).expect_err("it is for services");
     assert_eq!(
         refused.to_string(),
@@ -80,7 +80,7 @@ fn a_network_takes_guests_only_if_it_was_created_so() {
 }
 
 #[test]
-fn a_guest_that_wants_something_else_keeps_the_addresses_that_still_fit() {
+fn an_updated_guest_keeps_its_valid_addresses() {
     let mut state = open();
     put(&mut state, guest(1, 1, &[])).expect("it is taken up");
     settle(&mut state, 1, &[address(5)]).expect("it is free");
@@ -95,7 +95,7 @@ fn a_guest_that_wants_something_else_keeps_the_addresses_that_still_fit() {
 }
 
 #[test]
-fn a_network_is_kept_by_the_guests_of_boards_that_are_there() {
+fn guests_on_live_nodes_block_network_removal() {
     let mut state = open();
     put(&mut state, guest(1, 1, &[address(5)])).expect("it is free");
     let remove = Command::RemoveNetwork { id: network_id(1) };
@@ -107,7 +107,7 @@ fn a_network_is_kept_by_the_guests_of_boards_that_are_there() {
 }
 
 #[test]
-fn the_guests_of_a_board_go_with_it() {
+fn removing_a_node_removes_its_guests() {
     let mut state = open();
     put(&mut state, guest(1, 1, &[address(5)])).expect("it is free");
     let remove = Command::RemoveNode { id: node_id(2), is_forced: true };
@@ -123,7 +123,7 @@ fn judge(state: &mut ClusterState, id: NodeId, verdict: NodeState) {
 }
 
 #[test]
-fn a_snapshot_keeps_guests_and_what_they_have() {
+fn a_snapshot_preserves_guests_and_addresses() {
     let mut state = open();
     put(&mut state, guest(1, 1, &[address(5)])).expect("it is free");
     let again = crate::snapshot::decode(&crate::snapshot::encode(&state)).expect("it is whole");

@@ -13,7 +13,7 @@ fn holders(state: &ClusterState, byte: u8) -> Vec<u128> {
 }
 
 #[test]
-fn a_report_replaces_what_the_node_said_before() {
+fn a_report_replaces_the_previous_one() {
     let mut state = founded();
     assert_eq!(report(&mut state, 1, vec![image(1, "a", 1), image(2, "b", 1)]), Ok(Applied::Done));
     assert_eq!(report(&mut state, 2, vec![image(1, "a", 1)]), Ok(Applied::Done));
@@ -26,7 +26,7 @@ fn a_report_replaces_what_the_node_said_before() {
 }
 
 #[test]
-fn a_name_means_the_image_that_was_named_last() {
+fn a_name_resolves_to_the_last_tagged_image() {
     let mut state = founded();
     report(&mut state, 1, vec![image(1, "web", 100)]).unwrap();
     report(&mut state, 2, vec![image(2, "web", 200)]).unwrap();
@@ -39,7 +39,7 @@ fn a_name_means_the_image_that_was_named_last() {
 }
 
 #[test]
-fn a_name_is_found_however_it_is_written_and_a_digest_decides() {
+fn names_are_normalized_and_digests_take_precedence() {
     let mut state = founded();
     report(&mut state, 1, vec![image(1, "web", 100), image(2, "web", 200)]).unwrap();
     for name in ["web", "web:latest", "library/web", "docker.io/library/web:latest"] {
@@ -55,7 +55,7 @@ fn a_name_is_found_however_it_is_written_and_a_digest_decides() {
 }
 
 #[test]
-fn a_sole_holder_may_take_a_name_away() {
+fn a_sole_holder_can_remove_a_tag() {
     let mut state = founded();
     report(&mut state, 1, vec![image(1, "a", 1)]).unwrap();
     report(&mut state, 1, vec![image(1, "b", 2)]).unwrap();
@@ -63,7 +63,7 @@ fn a_sole_holder_may_take_a_name_away() {
 }
 
 #[test]
-fn there_are_only_so_many_images_and_names() {
+fn image_and_name_counts_are_limited() {
     let mut state = founded();
     let numbered = |number: usize| {
         let mut bytes = [0; 32];

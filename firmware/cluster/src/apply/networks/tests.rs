@@ -52,7 +52,7 @@ fn with_addresses(number: u128, slot: u32, addresses: &[Address]) -> Command {
 }
 
 #[test]
-fn no_address_has_two_owners_and_one_is_free_when_its_task_ended() {
+fn an_address_is_reserved_until_its_task_ends() {
     let mut state = networked();
     assert!(apply_one(&mut state, 2_000, with_addresses(1, 1, &[address(5)])).is_ok());
     let taken = Err(Rejection::AddressTaken { address: address(5).ip });
@@ -76,7 +76,7 @@ fn no_address_has_two_owners_and_one_is_free_when_its_task_ended() {
 }
 
 #[test]
-fn a_subnet_that_somebody_has_is_refused_and_says_who() {
+fn a_subnet_overlap_error_names_the_other_network() {
     let mut state = networked();
     let refused = create(&mut state, 2, network("front", &["10.1.0.128/25"])).unwrap_err();
     assert_eq!(
@@ -112,7 +112,7 @@ fn a_network_in_use_stays_and_names_its_users() {
 }
 
 #[test]
-fn a_service_on_a_network_that_is_not_there_is_refused() {
+fn a_service_on_an_unknown_network_is_rejected() {
     let mut state = founded();
     for (target, is_known) in [("bridge", true), ("host", true), ("none", true), ("back", false)] {
         let mut named = spec(&format!("on-{target}"));
@@ -141,7 +141,7 @@ fn another_ingress_network_takes_the_place_of_an_unused_one() {
 }
 
 #[test]
-fn nodes_have_numbers_of_their_own() {
+fn node_numbers_are_unique() {
     let mut state = founded();
     let mut number =
         |id, number| apply_one(&mut state, 2_000, Command::NumberNode { id: node_id(id), number });
@@ -151,9 +151,9 @@ fn nodes_have_numbers_of_their_own() {
     assert_eq!(number(2, 2), Ok(Applied::Done));
 }
 
-/// Docker's `macvlan`: the network is the one that the boards are on, and a part of it is nobody's.
+/// As with Docker's `macvlan`, containers use an unused range of the nodes' LAN.
 #[test]
-fn a_network_of_the_home_has_its_addresses_but_none_of_a_board() {
+fn a_lan_range_must_exclude_node_addresses() {
     let mut state = founded();
     let mut description = state.node(node_id(1)).unwrap().description.clone();
     description.networks = vec![subnet("192.168.1.0/24")];

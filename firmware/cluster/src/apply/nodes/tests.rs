@@ -19,7 +19,7 @@ fn remove(state: &mut ClusterState, number: u128, is_forced: bool) -> Outcome {
 }
 
 #[test]
-fn a_member_that_is_let_in_again_is_only_described_anew() {
+fn readmitting_a_member_only_updates_its_description() {
     let mut state = founded();
     let mut again = admission(2);
     again.spec.role = Some(Role::Manager);
@@ -43,7 +43,7 @@ fn two_boards_with_the_same_identity_are_told_apart_by_their_keys() {
 }
 
 #[test]
-fn a_cluster_has_only_so_many_nodes() {
+fn the_node_count_is_limited() {
     let mut state = founded();
     for number in 3..=limits::NODES as u128 {
         let admit = Command::AdmitNode(Box::new(admission(number)));
@@ -62,7 +62,7 @@ fn a_change_made_for_an_older_version_is_refused() {
         version: Version(version),
         spec: NodeSpec { role: Some(Role::Worker), ..NodeSpec::default() },
     };
-    // What the cluster found out about the node since is no wish of anybody's.
+    // A status change does not conflict with a spec update.
     set_state(&mut state, 2, NodeState::Ready).unwrap();
     assert_eq!(apply_one(&mut state, 2_000, update(1)), Ok(Applied::Done));
     let error = apply_one(&mut state, 2_000, update(1)).unwrap_err();
@@ -73,7 +73,7 @@ fn a_change_made_for_an_older_version_is_refused() {
 }
 
 #[test]
-fn only_a_board_that_was_drained_for_an_update_is_activated_after_it() {
+fn only_a_node_drained_for_an_update_is_reactivated() {
     let mut state = founded();
     let drain = |labels: &[&str]| Command::UpdateNode {
         id: node_id(2),
@@ -96,7 +96,7 @@ fn only_a_board_that_was_drained_for_an_update_is_activated_after_it() {
 }
 
 #[test]
-fn a_verdict_has_a_time_and_a_reason() {
+fn a_state_change_records_time_and_reason() {
     let mut state = founded();
     assert_eq!(set_state(&mut state, 2, NodeState::Down), Ok(Applied::Done));
     let status = &state.node(node_id(2)).unwrap().status;
@@ -105,7 +105,7 @@ fn a_verdict_has_a_time_and_a_reason() {
 }
 
 #[test]
-fn a_node_that_is_there_is_only_removed_by_force() {
+fn removing_a_live_node_requires_force() {
     let mut state = founded();
     set_state(&mut state, 2, NodeState::Ready).unwrap();
     let error = remove(&mut state, 2, false).unwrap_err();
@@ -115,7 +115,7 @@ fn a_node_that_is_there_is_only_removed_by_force() {
 }
 
 #[test]
-fn a_removed_node_is_gone_for_good_with_its_tasks_and_images() {
+fn node_removal_is_permanent_and_covers_tasks_and_images() {
     let mut state = founded();
     apply_one(&mut state, 2_000, new_task(1, 7, 1, Some(2))).unwrap();
     let images = vec![image(1, "web", 1)];
@@ -136,7 +136,7 @@ fn a_removed_node_is_gone_for_good_with_its_tasks_and_images() {
 }
 
 #[test]
-fn a_board_that_left_is_listed_as_down_without_tasks_and_images_until_it_is_removed() {
+fn a_node_that_left_is_down_and_empty_until_removed() {
     let mut state = founded();
     apply_one(&mut state, 2_000, new_task(1, 7, 1, Some(2))).unwrap();
     let images = vec![image(1, "web", 1)];
@@ -155,7 +155,7 @@ fn a_board_that_left_is_listed_as_down_without_tasks_and_images_until_it_is_remo
 }
 
 #[test]
-fn removed_nodes_are_remembered_up_to_a_limit_the_latest_ones() {
+fn only_the_latest_removed_nodes_are_remembered() {
     let mut state = founded();
     for number in 10..10 + limits::REMOVED_NODES as u128 + 5 {
         apply_one(&mut state, 2_000, Command::AdmitNode(Box::new(admission(number)))).unwrap();
@@ -186,7 +186,7 @@ fn a_manager_is_not_removed_if_the_quorum_goes_with_it() {
     assert_eq!(remove(&mut state, 3, false), Ok(Applied::Done), "it did not count any more");
 }
 
-/// The two that were left could never decide again.
+/// The two remaining managers could never regain quorum.
 #[test]
 fn a_manager_that_is_down_is_not_removed_while_the_others_are_too_few() {
     let mut state = founded();

@@ -74,7 +74,7 @@ fn a_name_belongs_to_one_service() {
 }
 
 #[test]
-fn a_cluster_has_only_so_many_services() {
+fn the_service_count_is_limited() {
     let mut state = founded();
     for number in 1..limits::SERVICES as u128 {
         create(&mut state, number + 100, spec(&format!("s{number}"))).unwrap();
@@ -84,7 +84,7 @@ fn a_cluster_has_only_so_many_services() {
 }
 
 #[test]
-fn a_port_on_every_board_belongs_to_one_service() {
+fn an_ingress_port_belongs_to_one_service() {
     let mut state = founded();
     create(&mut state, 8, published("a", 80, PublishMode::Ingress)).unwrap();
     let error = create(&mut state, 9, published("b", 80, PublishMode::Host)).unwrap_err();
@@ -96,7 +96,7 @@ fn a_port_on_every_board_belongs_to_one_service() {
 }
 
 #[test]
-fn changing_what_tasks_run_starts_a_roll_out_and_scaling_does_not() {
+fn a_task_spec_change_starts_a_rollout_but_scaling_does_not() {
     let mut state = founded();
     assert_eq!(update(&mut state, 1, scaled(5)), Ok(Applied::Done));
     let service = state.service(service_id(7)).unwrap();
@@ -118,7 +118,7 @@ fn an_update_that_changes_nothing_leaves_everything_as_it_is() {
 }
 
 #[test]
-fn a_paused_roll_out_goes_on_when_updated_again_but_not_when_scaled() {
+fn a_paused_rollout_resumes_on_update_but_not_on_scaling() {
     let mut state = founded();
     update(&mut state, 0, forced(1)).unwrap();
     set_status(&mut state, UpdateState::Paused);
@@ -142,7 +142,7 @@ fn a_stale_update_a_new_name_and_a_new_mode_are_refused() {
 }
 
 #[test]
-fn rolling_back_swaps_what_is_wanted_with_what_was() {
+fn rollback_swaps_the_current_and_previous_specs() {
     let mut state = founded();
     let error = rollback(&mut state).unwrap_err();
     assert_eq!(error.to_string(), "service web has no previous specification to roll back to");
@@ -157,7 +157,7 @@ fn rolling_back_swaps_what_is_wanted_with_what_was() {
 }
 
 #[test]
-fn taking_back_a_mere_scaling_is_done_at_once() {
+fn rolling_back_a_scale_change_completes_immediately() {
     let mut state = founded();
     update(&mut state, 0, scaled(9)).unwrap();
     rollback(&mut state).unwrap();

@@ -27,7 +27,7 @@ fn desire(state: &mut ClusterState, desired: DesiredState) -> Outcome {
 }
 
 #[test]
-fn a_task_runs_what_its_service_wants_when_it_is_created() {
+fn a_new_task_takes_the_current_service_spec() {
     let state = with_task();
     let task = state.task(task_id(1)).unwrap();
     let service = state.service(service_id(7)).unwrap();
@@ -48,7 +48,7 @@ fn a_task_planned_against_an_older_service_is_refused() {
 }
 
 #[test]
-fn a_plan_agreed_on_late_does_not_fill_a_slot_that_got_another_task_since() {
+fn a_stale_plan_does_not_fill_a_refilled_slot() {
     let mut state = founded();
     let planned_at = state.version();
     let Command::CreateTask(mut new) = new_task(6, 7, 1, None) else { unreachable!() };
@@ -91,7 +91,7 @@ fn a_slot_has_to_be_one_of_the_service() {
 }
 
 #[test]
-fn a_cluster_has_only_so_many_tasks() {
+fn the_task_count_is_limited() {
     let mut state = founded();
     let slot = |number: u128| u32::try_from(number % 1_000).unwrap() + 1;
     let commands: Vec<_> =
@@ -105,7 +105,7 @@ fn a_cluster_has_only_so_many_tasks() {
 }
 
 #[test]
-fn a_board_is_never_given_more_than_it_has_and_gets_it_back() {
+fn reservations_respect_capacity_and_are_released() {
     let mut state = founded();
     let mut big = spec("big");
     Arc::make_mut(&mut big.task).resources.reserved_memory_bytes = 600 * MIB;
@@ -150,7 +150,7 @@ fn the_same_report_twice_changes_nothing_not_even_the_version() {
 }
 
 #[test]
-fn a_node_speaks_only_of_its_own_tasks() {
+fn a_node_reports_only_its_own_tasks() {
     let mut state = with_task();
     assert_eq!(report(&mut state, 3_000, 1, TaskState::Failed, 1), Ok(Applied::Unchanged));
     assert_eq!(task_state(&state), TaskState::Assigned);
@@ -158,7 +158,7 @@ fn a_node_speaks_only_of_its_own_tasks() {
 }
 
 #[test]
-fn a_boards_clock_that_is_wrong_is_brought_into_line() {
+fn reported_times_are_clamped() {
     for (since, expected) in [(99_999, 3_000), (0, 2_000)] {
         let mut state = with_task();
         report(&mut state, 3_000, 2, TaskState::Running, since).unwrap();
@@ -176,7 +176,7 @@ fn a_desired_state_only_goes_forward() {
 }
 
 #[test]
-fn a_task_is_forgotten_only_after_it_ended_or_if_it_never_had_a_node() {
+fn only_terminal_or_unassigned_tasks_are_removed() {
     let mut state = with_task();
     let remove = Command::RemoveTask { id: task_id(1) };
     let error = apply_one(&mut state, 3_000, remove.clone()).unwrap_err();

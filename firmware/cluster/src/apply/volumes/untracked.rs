@@ -7,7 +7,7 @@ use crate::{
 };
 
 impl ClusterState {
-    /// Has the slots that use volumes of one node filled on another.
+    /// Moves the slots that use the named volumes to another node.
     pub(in crate::apply) fn move_volumes(
         &mut self,
         names: &[String],
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_goes_where_its_volume_went_and_its_task_ends() {
+    fn a_slot_follows_its_volume_and_its_task_stops() {
         let mut state = database();
         assert_eq!(place(&state), Some(node_id(2)));
         let version = state.version();
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_that_was_given_up_has_no_effect_when_it_comes_late() {
+    fn a_late_command_of_an_aborted_move_is_rejected() {
         let mut state = database();
         let planned_at = state.version();
         assert_eq!(moved(&mut state, 2, planned_at), Ok(Applied::Done), "it stays");
