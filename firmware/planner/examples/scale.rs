@@ -1,5 +1,5 @@
-//! What planning costs, from a home's cluster to a very large one. `tests/run bench` builds it as the firmware is
-//! built, and compares its lines with `tests/benchmarks.toml`.
+//! Benchmarks planning on small to very large clusters. `tests/run bench` builds it with the
+//! firmware's profile and compares its output with `tests/benchmarks.toml`.
 
 #![expect(clippy::disallowed_methods, reason = "time and memory are what is measured")]
 
@@ -29,22 +29,22 @@ static HEAP: Counting = Counting(AtomicUsize::new(0));
 /// The firmware's allocator, and how many bytes are taken from it.
 struct Counting(AtomicUsize);
 
-// SAFETY: everything is passed on as it is.
+// SAFETY: every call is forwarded unchanged.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         self.0.fetch_add(layout.size(), Relaxed);
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { Allocator.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
         self.0.fetch_sub(layout.size(), Relaxed);
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { Allocator.dealloc(at, layout) }
     }
 }
 
-/// A leader whose plans are agreed on at once.
+/// A leader whose plans commit immediately.
 #[derive(Default)]
 struct Leader {
     state: ClusterState,
@@ -60,7 +60,7 @@ const LARGE: &str = "plan-large";
 /// What makes a plain service one of another kind.
 type Kind = fn(&mut ServiceSpec);
 
-/// Each takes a way of its own through the planner.
+/// Each exercises a different path through the planner.
 const KINDS: [(&str, Kind); 5] = [
     ("spread", spread_over_racks),
     ("capped", |spec| {
@@ -176,7 +176,7 @@ impl Leader {
         }
     }
 
-    /// Plans once, and says whether there was anything to do.
+    /// Plans once. Returns whether the plan was non-empty.
     fn step(&mut self) -> bool {
         let began = Instant::now();
         let plan = self.planner.plan(&self.state, &self.heard, self.now);
@@ -198,7 +198,8 @@ impl Leader {
         self.settle();
     }
 
-    /// Creates services, and plans until all their tasks have boards, or wait because they are too large.
+    /// Creates services, and plans until all their tasks have nodes, or wait because they are too
+    /// large.
     fn create(&mut self, services: u32, replicas: u32, kind: Kind) {
         self.apply((0..services).map(|number| service(number, replicas, kind)).collect());
         if self.state.services().values().any(|service| service.spec.task.writes_data()) {
@@ -228,7 +229,7 @@ impl Leader {
         self.apply(reports.collect());
     }
 
-    /// All boards say that their tasks run, so many in one entry.
+    /// Reports all tasks as running, with `together` nodes per entry.
     fn run_all(&mut self, together: usize) {
         let status = TaskStatus { state: TaskState::Running, ..TaskStatus::default() };
         for nodes in Vec::from_iter(self.state.nodes().keys().copied()).chunks(together) {
@@ -286,7 +287,7 @@ fn service(number: u32, replicas: u32, kind: Kind) -> Command {
     Command::CreateService { id: ServiceId::from_random(number.into()), spec: Box::new(spec) }
 }
 
-/// The bytes of this process that are in memory.
+/// The resident set size in bytes.
 fn resident() -> usize {
     let status = fs::read_to_string("/proc/self/status").expect("this is Linux");
     let mut words = status.split_whitespace().skip_while(|word| *word != "VmRSS:");

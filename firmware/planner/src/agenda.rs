@@ -1,8 +1,8 @@
-//! What the next plan has to look at.
+//! The dirty set: the services that the next plan must examine.
 //!
-//! A service is *at rest* when a plan has looked at it and found nothing to do, now or at a later time. It stays
-//! so until something changes that it depends on. This file says what that is; whoever makes planning depend on
-//! something else says so here. The simulation fails if he forgets it.
+//! A service has *converged* once a plan finds nothing to do for it, now or on a timer. It stays so
+//! until one of its inputs changes. Every input of planning must be tracked in this file; the
+//! simulation fails if one is missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,19 +16,20 @@ use crate::{
     volumes::replication::requests::dependents,
 };
 
-/// The services that are not at rest.
+/// The services that have not converged.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Agenda {
-    /// With the slots that are concerned, if it is among the `filled`.
+    /// The dirty services, with the affected slots for those in `filled`.
     due: BTreeMap<ServiceId, BTreeSet<Slot>>,
-    /// Those without a roll-out that are global, or have as many slots as replicas: each slot stands for itself.
+    /// Services whose slots can be planned independently: they have no rollout, and are global or
+    /// have one slot per replica.
     filled: BTreeSet<ServiceId>,
-    /// Those of which no move would spread the tasks better.
+    /// Services that rebalancing cannot improve.
     pub(crate) balanced: BTreeSet<ServiceId>,
 }
 
 impl Agenda {
-    /// Has all of a service looked at; whether that is more than before.
+    /// Marks a whole service dirty. Returns whether the dirty set grew.
     pub(crate) fn add(&mut self, service: ServiceId) -> bool {
         let was_at_rest = self.due.insert(service, BTreeSet::new()).is_none();
         self.filled.remove(&service) || was_at_rest
@@ -75,7 +76,7 @@ impl Agenda {
         }
     }
 
-    /// Boards changed, or what the leader thinks of them.
+    /// Records changes to nodes or their liveness.
     pub(crate) fn note_boards(&mut self, nodes: &BTreeSet<NodeId>, state: &ClusterState) {
         if nodes.is_empty() {
             return;
@@ -97,7 +98,7 @@ impl Agenda {
         }
     }
 
-    /// Has the prefetches of every service looked at. They depend on nodes and images, not on slots.
+    /// Marks every service's prefetches dirty. They depend on nodes and images, not on slots.
     pub(crate) fn add_prefetches(&mut self, state: &ClusterState) {
         for service in state.services().keys() {
             self.due.entry(*service).or_default();
@@ -106,7 +107,7 @@ impl Agenda {
 
     /// Volumes may have changed between two states.
     pub(crate) fn note_volumes(&mut self, [before, after]: [&ClusterState; 2]) {
-        // These depend on the nodes of both copies, so they are never at rest.
+        // These depend on the nodes of both copies, so they are always dirty.
         for service in dependents(after) {
             self.add(service);
         }
@@ -138,7 +139,7 @@ impl Agenda {
         groups.collect()
     }
 
-    /// A plan has found nothing to do about a group.
+    /// Marks a group as converged.
     pub(crate) fn rest(&mut self, group: &Group<'_>) {
         self.due.remove(&group.id);
         let service = group.service.filter(|it| group.only.is_none() && !is_going_on(it));

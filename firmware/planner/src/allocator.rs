@@ -1,9 +1,8 @@
-//! Who gets which address: a number for each board, addresses for each network, virtual addresses and
-//! ports for each service, addresses for each guest, and ([`addresses`]) those of each task.
+//! Allocates node numbers, subnets, virtual IPs, published ports, and the addresses of standalone
+//! containers and tasks ([`addresses`]).
 //!
-//! Addresses are chosen here and not where the log is applied, so that boards of different firmware,
-//! which may choose differently, agree all the same. The state has the last word: it refuses one that
-//! is taken.
+//! Allocation happens here rather than in `apply`, so that firmware versions with different
+//! algorithms still agree. The state machine rejects duplicates.
 
 pub(crate) mod addresses;
 
@@ -22,16 +21,16 @@ use crate::{draft::Draft, plan::Subject, view::View};
 /// The last pool is for a LAN that occupies all of it.
 const POOLS: [([u8; 4], u8); 4] =
     [([10, 228, 0, 0], 14), ([10, 128, 0, 0], 9), ([10, 0, 0, 0], 8), ([172, 26, 0, 0], 15)];
-/// How many bits the addresses of a network share if nobody says.
+/// The default subnet prefix length.
 const PREFIX: u8 = 24;
 /// The same for the ingress network, on which every task has an address.
 const INGRESS_PREFIX: u8 = 16;
 /// The same for IPv6.
 const IPV6_PREFIX: u8 = 64;
-/// Ports that are published without a number get one from here on.
+/// The first dynamically allocated published port.
 const FIRST_PORT: u16 = 30_000;
 
-/// Gives boards, networks and services what they lack.
+/// Makes the missing allocations for nodes, networks and services.
 pub(crate) fn allocate(view: &mut View<'_>, draft: &mut Draft<'_>) {
     let state = view.state;
     if !is_understood(state) {
@@ -45,7 +44,7 @@ pub(crate) fn allocate(view: &mut View<'_>, draft: &mut Draft<'_>) {
     settle_guests(state, &mut view.addresses, draft);
 }
 
-/// Whether all boards that are there know networks. Until the last one is updated, there are none.
+/// Whether all live nodes support networks. None are created until then.
 fn is_understood(state: &ClusterState) -> bool {
     static USED: LazyLock<format::Used> =
         LazyLock::new(|| format::used(&Command::NumberNode { id: NodeId::default(), number: 1 }));
@@ -69,7 +68,7 @@ fn settle_networks(state: &ClusterState, draft: &mut Draft<'_>) {
     if state.ingress().is_none() {
         let spec =
             NetworkSpec { name: INGRESS.to_owned(), is_ingress: true, ..NetworkSpec::default() };
-        // The same whoever plans it.
+        // Every leader derives the same ID.
         let id = NetworkId::from_random(cluster.id.bits());
         draft.command(Command::CreateNetwork { id, spec: Box::new(spec) });
     }
@@ -93,7 +92,7 @@ fn settle_networks(state: &ClusterState, draft: &mut Draft<'_>) {
     }
 }
 
-/// What networks have or want, and what boards are on by themselves.
+/// The allocated and requested subnets of networks, and the nodes' host subnets.
 fn taken_subnets(state: &ClusterState) -> Vec<Subnet> {
     let networks = state.networks().values().flat_map(|network| {
         network.subnets.iter().copied().chain(network.spec.subnets.iter().map(|spec| spec.subnet))
@@ -102,13 +101,13 @@ fn taken_subnets(state: &ClusterState) -> Vec<Subnet> {
     networks.chain(boards).collect()
 }
 
-/// The subnet of a family that a person wants for a network.
+/// The requested subnet of an address family.
 fn asked(network: &Network, is_ipv4: bool) -> Option<Subnet> {
     network.spec.subnets.iter().map(|spec| spec.subnet).find(|it| it.is_ipv4() == is_ipv4)
 }
 
-/// The IPv6 addresses of a network that has some: what it asks for, or else a part that nobody has of
-/// those that are the cluster's own (RFC 4193).
+/// The subnet of an IPv6-enabled network: the requested one, or a free one in the cluster's unique
+/// local range (RFC 4193).
 fn choose_ipv6(cluster: ClusterId, network: &Network, taken: &[Subnet]) -> Option<Subnet> {
     if !network.spec.has_ipv6 {
         return None;
@@ -120,7 +119,7 @@ fn choose_ipv6(cluster: ClusterId, network: &Network, taken: &[Subnet]) -> Optio
     asked(network, false).or_else(|| parts.into_iter().find(is_free))
 }
 
-/// What a network asks for, or else the first part of the pool that nobody has.
+/// The requested subnet, or the first free one in the pools.
 fn choose_subnet(state: &ClusterState, network: &Network, taken: &[Subnet]) -> Option<Subnet> {
     if let Some(wanted) = asked(network, true) {
         return Some(wanted);
@@ -165,7 +164,7 @@ fn settle_endpoints(view: &mut View<'_>, draft: &mut Draft<'_>) {
     }
 }
 
-/// Gives containers of boards' own the addresses that they lack, or says why they get none.
+/// Allocates missing addresses to standalone containers, or records the error.
 fn settle_guests(state: &ClusterState, addresses: &mut Addresses<'_>, draft: &mut Draft<'_>) {
     for guest in state.guests().values().filter(|guest| guest.error.is_empty()) {
         let (mut chosen, mut error) = (guest.addresses.clone(), String::new());

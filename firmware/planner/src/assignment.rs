@@ -1,4 +1,4 @@
-//! What one node should run, as the leader tells it.
+//! Builds a node's assignment.
 
 mod pinned;
 
@@ -16,14 +16,14 @@ use crate::{
     volumes::handover,
 };
 
-/// Everything that a node should run, from the state and the leader's term.
+/// Builds a node's assignment from the state and the leader's term.
 ///
-/// Ended tasks stay in it while the cluster keeps them as history, so that their logs can be read.
-/// Orphaned tasks do not: a node that comes back has to stop and clear them.
+/// Terminal tasks stay in it while they are retained as history, so that their logs remain
+/// readable. Orphaned tasks do not: a returning node must stop and remove them.
 ///
-/// A node that is down in the log must not start tasks that must not run twice: the leader may be about
-/// to replace them elsewhere. It may once the log says that it is ready. They are named all the same:
-/// a node takes away what is not, and the start of one may be what the leader has not heard of yet.
+/// Until the log marks a down node ready, it must not start `on_partition: stop` tasks, because the
+/// leader may be about to replace them. They are still listed: a node removes unlisted tasks, and
+/// one may have started without the leader knowing yet.
 pub fn assignment(state: &ClusterState, node: NodeId, term: u64) -> Assignment {
     let mut images = Images { state, node, known: BTreeMap::new() };
     let pinned = pinned::slots(state, node);
@@ -78,8 +78,7 @@ pub fn detached_task(
     (task, documents.collect())
 }
 
-/// Whether a node's assignments by two states may differ. It takes the time of their differences, not of
-/// their size.
+/// Whether a node's assignment may differ between two states. Takes time proportional to the diff.
 pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: NodeId) -> bool {
     let changes = Changes::between(before, after);
     let mut tasks = changes.tasks.iter().flat_map(|change| change.sides()).flatten();
@@ -99,7 +98,7 @@ pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: N
         })
 }
 
-/// Whether a task's board may be the one that fetches its image for all.
+/// Whether a task's node may be the one that fetches its image for all.
 fn needs_image(task: &Task) -> bool {
     task.desired == DesiredState::Running
         && task.status.state < TaskState::Starting
@@ -217,9 +216,9 @@ fn template_labels<'a>(state: &'a ClusterState, task: &Task) -> Option<&'a Label
 /// What is known of an image.
 struct Found {
     image: Option<Digest>,
-    /// Who else holds it, or will.
+    /// Other nodes that have it or are pulling it.
     holders: Vec<Peer>,
-    /// Whether the node has to ask the image's registry: nobody gives it what its processor runs.
+    /// Whether the node must pull from the registry, because no peer can supply its platform.
     is_to_pull: bool,
 }
 
@@ -260,10 +259,10 @@ fn look_up(state: &ClusterState, node: NodeId, reference: &ImageReference) -> Fo
     }
 }
 
-/// Who fetches an image that no board has: of those that need it the first. The others take it from
-/// there, so that it crosses the way into the home once.
+/// The node that pulls an image that no node has: the first that needs it. The others copy from it,
+/// so the cluster downloads the image once.
 fn fetcher<'a>(state: &'a ClusterState, reference: &ImageReference) -> Option<&'a Node> {
-    // Without a digest each might fetch another.
+    // Without a digest, nodes might resolve different images.
     reference.digest?;
     let needs = |task: &&Arc<Task>| needs_image(task) && task.spec.container.image == *reference;
     let nodes = state.tasks().values().filter(needs).filter_map(|task| state.node(task.node?));

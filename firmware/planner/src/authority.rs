@@ -1,11 +1,11 @@
-//! When a former certificate authority is trusted no longer: once every board is known by a certificate of
-//! the present one. A board that is away is waited for, or removed.
+//! Ends the trust in previous CAs once every node has a certificate from the current one. An
+//! unreachable node blocks this until it returns or is removed.
 
 use bramble_cluster::{ClusterState, Command};
 
 use crate::{draft::Draft, plan::Subject};
 
-/// Ends the change of the authority when nobody needs the former ones any more.
+/// Completes a CA rotation once no node needs a previous CA.
 pub(crate) fn settle(state: &ClusterState, draft: &mut Draft<'_>) {
     let Some(cluster) = state.cluster().filter(|cluster| cluster.is_authority_changing()) else {
         return;
@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_authority_is_trusted_until_the_last_board_has_a_new_certificate_or_is_removed() {
+    fn a_former_authority_is_trusted_until_the_last_node_has_a_new_certificate_or_is_removed() {
         let mut world = World::new(3);
         let new = |byte| Digest::from_bytes([byte; 32]);
         for byte in [1, 2] {

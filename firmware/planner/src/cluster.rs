@@ -1,4 +1,4 @@
-//! What the leader does next with the cluster: [`plan_cluster`], and the [`Planner`] that gets there sooner.
+//! Cluster planning on the leader: [`plan_cluster`] and its incremental equivalent, [`Planner`].
 
 use std::{
     borrow::Cow,
@@ -34,7 +34,7 @@ pub fn plan_cluster(state: &ClusterState, heard: &Heard, now: Timestamp) -> Plan
     Planner::default().plan(state, heard, now)
 }
 
-/// Makes the very plans of [`plan_cluster`], and looks only at what changed since its last one.
+/// Produces the same plans as [`plan_cluster`], but examines only changes since its last plan.
 #[derive(Debug, Clone, Default)]
 pub struct Planner {
     /// What the last plan was made from, and when.
@@ -53,7 +53,7 @@ impl Planner {
     /// See [`plan_cluster`]. Any state may follow any other, and a plan need not be carried out.
     pub fn plan(&mut self, state: &ClusterState, heard: &Heard, now: Timestamp) -> Plan {
         let plan = self.plan_once(state, heard, now);
-        // Who waits has other reasons to, when somebody before him takes a place or an address.
+        // A pending task's reason can change when an earlier one takes resources or an address.
         let takes = plan.commands.iter().any(|command| {
             use Command::{AssignTask, SetEndpoint, SettleGuest};
             matches!(command, AssignTask { .. } | SetEndpoint { .. } | SettleGuest { .. })
@@ -61,7 +61,7 @@ impl Planner {
         if takes && self.add_waiting() { self.plan_once(state, heard, now) } else { plan }
     }
 
-    /// Whether both have counted the same tasks alike.
+    /// Whether both planners have the same task counts.
     pub fn counts_as(&self, other: &Self) -> bool {
         self.tally == other.tally
     }
@@ -70,7 +70,7 @@ impl Planner {
         let mut draft = Draft::new(state, now);
         let verdicts = liveness::judge(state, heard, &mut draft);
         self.catch_up(state, heard, verdicts, now);
-        // The members of a group depend on each other, so none of them is ever at rest.
+        // The members of a group depend on each other, so they are always dirty.
         let sidecars = Sidecars::of(state);
         let grouped: BTreeSet<_> = sidecars.members().collect();
         for service in grouped.union(&self.grouped) {
@@ -101,7 +101,7 @@ impl Planner {
         plan
     }
 
-    /// Takes note of all that differs from the last time.
+    /// Records the changes since the last plan.
     fn catch_up(
         &mut self,
         state: &ClusterState,
@@ -109,7 +109,7 @@ impl Planner {
         verdicts: BTreeMap<NodeId, NodeState>,
         now: Timestamp,
     ) {
-        // What is rare, and may concern anything.
+        // These changes are rare and can affect anything, so start over.
         if now < self.now
             || heard.leading_since != self.leading_since
             || state.cluster() != self.state.cluster()
@@ -152,7 +152,7 @@ impl Planner {
         }
     }
 
-    /// Has all services looked at that have a task without a board; whether any was at rest.
+    /// Marks all services with unassigned tasks dirty. Returns whether the dirty set grew.
     fn add_waiting(&mut self) -> bool {
         self.tally.waiting.keys().filter(|service| self.agenda.add(**service)).count() > 0
     }

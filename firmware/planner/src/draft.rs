@@ -1,4 +1,4 @@
-//! A plan in the making.
+//! A plan under construction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,14 +9,14 @@ use bramble_cluster::{
 
 use crate::plan::{Plan, Reason, Subject};
 
-/// A plan in the making, and what the later steps need to know of the earlier ones.
+/// A plan under construction, with the results that later steps need.
 #[derive(Debug)]
 pub(crate) struct Draft<'a> {
-    /// When it is made.
+    /// The planning time.
     pub(crate) now: Timestamp,
-    /// The services that it does something about, or will when a time has come.
+    /// The services with an action or a timer in this plan.
     pub(crate) restless: BTreeSet<ServiceId>,
-    /// How often it was told to plan again later.
+    /// The number of wake-ups requested.
     timers: usize,
     commands: Vec<Command>,
     last: Vec<Command>,
@@ -34,7 +34,7 @@ pub(crate) struct Request<'a> {
     pub(crate) slot: Slot,
     pub(crate) cause: TaskCause,
     pub(crate) restarts: Restarts,
-    /// Whether it is only made if there is a place for it now.
+    /// Whether to create it only if it can be scheduled now.
     pub(crate) is_optional: bool,
 }
 
@@ -117,12 +117,12 @@ impl<'a> Draft<'a> {
         instant <= self.now
     }
 
-    /// Asks a task to end and stay as history, or forgets it if it was never given to a node.
+    /// Stops a task and keeps it as history, or removes it if it was never assigned.
     pub(crate) fn withdraw(&mut self, task: &Task) {
         self.end(task, DesiredState::Shutdown);
     }
 
-    /// Asks a task to end and be forgotten.
+    /// Stops and removes a task.
     pub(crate) fn discard(&mut self, task: &Task) {
         if task.status.state.is_terminal() {
             self.forget(task);
@@ -131,7 +131,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Forgets a task that has ended or never had a node.
+    /// Removes a terminal or unassigned task.
     pub(crate) fn forget(&mut self, task: &Task) {
         if self.withdrawn.insert(task.id) {
             self.command(Command::RemoveTask { id: task.id });
@@ -157,7 +157,7 @@ impl<'a> Draft<'a> {
         task.desired == DesiredState::Running && !self.is_withdrawn(task.id)
     }
 
-    /// Asks for a task in a slot, whether or not there is a place for it.
+    /// Requests a task for a slot, even if it cannot be scheduled.
     pub(crate) fn fill(
         &mut self,
         service: &'a Service,
@@ -185,7 +185,7 @@ impl<'a> Draft<'a> {
         std::mem::take(&mut self.requests).into_values().collect()
     }
 
-    /// Whether one more task may be created; says so once if not.
+    /// Whether another task may be created. Records the reason once if not.
     pub(crate) fn may_create(&mut self, service: ServiceId) -> bool {
         if self.creations_left == 0 {
             let text = format!("the cluster has reached its limit of {} tasks", limits::TASKS);

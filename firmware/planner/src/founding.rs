@@ -1,70 +1,67 @@
-//! What a board does that has no cluster, or whose cluster has a rival: [`decide`].
+//! Cluster bootstrap and the resolution of competing clusters: [`decide`].
 //!
-//! Boards with the same cluster key hear of each other by mDNS ([`Neighbour`]). A board without a
-//! cluster joins a member if it hears one; among boards that only seek, the lowest id founds and
-//! the others wait for it. Nothing here needs every message to arrive: if two boards found because
-//! they did not hear each other, one of the two clusters dissolves into the other, unless both are
-//! used already: those are never merged, only reported.
+//! Nodes with the same cluster key discover each other by mDNS ([`Neighbour`]). A node without a
+//! cluster joins any member that it discovers. Otherwise the lowest ID bootstraps and the others
+//! wait for it. Message loss is tolerated: if two nodes bootstrap, one cluster dissolves into the
+//! other. Two clusters that are both in use are only reported, never merged.
 //!
 //! # Rules
-//! - Hearing a member beats everything: join it, at once.
-//! - The lowest id founds after [`FOUND_AFTER`]; sooner, from [`SEEK_FOR`] on, if it has heard other
-//!   seekers and none new for [`QUIET_FOR`]. A lone board always waits the whole time.
-//! - A board waits [`PATIENCE`] longer for each lower id that seeks, so that a board which hangs
-//!   stops nobody for ever.
-//! - Of two clusters one survives: the used one, else the older, else the one with the lower id
-//!   ([`ClusterFacts::survives`]). Both sides come to the same verdict, as they compare the same
-//!   facts. A used cluster never dissolves.
-//! - The leader decides for its cluster. A member decides alone only once it has lost its leader
-//!   for [`LEADERLESS_AFTER`]: its cluster has dissolved without it.
+//! - A node that discovers a member joins it immediately.
+//! - The lowest ID bootstraps after [`FOUND_AFTER`], or from [`SEEK_FOR`] on if it has discovered
+//!   peers but no new one for [`QUIET_FOR`]. A lone node always waits the full time.
+//! - A node waits an extra [`PATIENCE`] per lower ID, so a hung node cannot block it forever.
+//! - Of two clusters, the used one survives, then the older, then the lower ID
+//!   ([`ClusterFacts::survives`]). Both sides compare the same facts and so agree. A used cluster
+//!   never dissolves.
+//! - The leader decides for its cluster. A member decides alone only after [`LEADERLESS_AFTER`]
+//!   without a leader, as its cluster has then dissolved without it.
 //!
-//! The caller looks again when a neighbour comes, changes or goes, and when a step's `until` has
-//! come. It drops neighbours whose record expired or that cannot be connected to, until they are
-//! heard again. It dissolves only after the other cluster said that it will admit it, and after
-//! it made sure, as the leader, that its own cluster still is unused.
+//! The caller decides again whenever the neighbours change or a step's `until` is reached. It drops
+//! expired or unreachable neighbours until they are rediscovered. It dissolves only after the other
+//! cluster has agreed to admit it and, on the leader, after confirming that its own cluster is
+//! still unused.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use bramble_cluster::{ClusterId, NodeId, Timestamp};
 
-/// How long a board seeks at least before it founds, if it heard other seekers.
+/// The minimum discovery time before bootstrapping, if peers were found.
 pub const SEEK_FOR: Duration = Duration::from_secs(2);
 
-/// How long the last new neighbour must be ago before a board founds sooner than
-/// [`FOUND_AFTER`].
+/// The time without a new neighbour required to bootstrap before [`FOUND_AFTER`].
 pub const QUIET_FOR: Duration = Duration::from_secs(1);
 
-/// How long the lowest of the seekers seeks before it founds at the latest.
+/// The maximum discovery time of the node with the lowest ID.
 pub const FOUND_AFTER: Duration = Duration::from_secs(3);
 
-/// How much longer a board waits for each lower id that seeks.
+/// The extra wait for each discovering node with a lower ID.
 pub const PATIENCE: Duration = Duration::from_secs(4);
 
-/// Spread over the boards by their ids, so that they do not all act in the same instant.
+/// The range of the ID-based jitter that keeps nodes from acting simultaneously.
 pub const JITTER: Duration = Duration::from_millis(250);
 
 /// A member of an unused cluster that has had no leader for this long may decide for itself.
 pub const LEADERLESS_AFTER: Duration = Duration::from_secs(3);
 
-/// What of a cluster decides which of two survives. All but `is_used` are fixed at its founding.
+/// The facts that decide which of two clusters survives. All but `is_used` are fixed at bootstrap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClusterFacts {
-    /// Which.
+    /// The cluster's ID.
     pub id: ClusterId,
-    /// When it was founded, by its own clock.
+    /// When it was bootstrapped, by its own clock.
     pub founded_at: Timestamp,
     /// Whether anything was ever created in it.
     pub is_used: bool,
 }
 
-/// What a board is, as far as clusters go.
+/// A node's membership state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClusterStatus {
     /// It has no cluster.
     Seeking,
     /// It is a member.
     Member {
-        /// Of what.
+        /// Its cluster.
         cluster: ClusterFacts,
         /// Whether it leads, with a quorum.
         is_leader: bool,
@@ -73,44 +70,44 @@ pub enum ClusterStatus {
     },
 }
 
-/// Another board with our cluster key, as it announces itself.
+/// Another node with our cluster key, as it announces itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Neighbour {
-    /// The cluster it is a member of; `None` while it seeks.
+    /// Its cluster; `None` during discovery.
     pub cluster: Option<ClusterFacts>,
-    /// Whether it says that it manages its cluster.
+    /// Whether it announces itself as a manager.
     pub is_manager: bool,
     /// When it was first heard, on the scale of [`decide`]'s `elapsed`.
     pub first_heard: Duration,
-    /// How often it did not let us in since we seek.
+    /// The number of join requests that it has rejected since discovery began.
     pub refusals: u32,
 }
 
-/// What a board does next.
+/// What a node does next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FoundingStep {
-    /// Go on listening; if nothing is heard, ask again then.
+    /// Continue discovery, and decide again at the deadline.
     Wait {
         /// On the scale of `elapsed`.
         until: Duration,
     },
-    /// Ask this board to be let into its cluster.
+    /// Request to join a neighbour's cluster.
     Join {
-        /// Whom.
+        /// The node to contact.
         via: NodeId,
-        /// Into what.
+        /// The cluster to join.
         cluster: ClusterId,
     },
-    /// Found a cluster.
+    /// Bootstrap a cluster.
     Found,
     /// Remain a member of the cluster.
     Stay {
-        /// Other clusters with our key that are used as ours is: a person must choose.
+        /// Other used clusters with the same key, between which the administrator must choose.
         rivals: Vec<ClusterId>,
     },
     /// Give up the unused cluster and join another one.
     Dissolve {
-        /// Whom to ask.
+        /// The node to contact.
         via: NodeId,
         /// The cluster to join.
         into: ClusterId,
@@ -123,13 +120,13 @@ impl ClusterFacts {
         self.rank() < other.rank()
     }
 
-    /// The lower, the more it deserves to survive.
+    /// The lower rank survives.
     fn rank(&self) -> (bool, Timestamp, ClusterId) {
         (!self.is_used, self.founded_at, self.id)
     }
 }
 
-/// What the board `me` does next, `elapsed` after it began to listen.
+/// What the node `me` does next, `elapsed` after it began to listen.
 pub fn decide(
     me: NodeId,
     status: &ClusterStatus,
@@ -154,7 +151,7 @@ fn seek(me: NodeId, elapsed: Duration, neighbours: &BTreeMap<NodeId, Neighbour>)
     if elapsed >= until { FoundingStep::Found } else { FoundingStep::Wait { until } }
 }
 
-/// When a board that heard no member founds.
+/// When a node that has discovered no member bootstraps.
 fn found_at(me: NodeId, neighbours: &BTreeMap<NodeId, Neighbour>) -> Duration {
     let lower = u32::try_from(neighbours.range(..me).count()).unwrap_or(u32::MAX);
     if lower > 0 {

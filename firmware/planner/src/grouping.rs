@@ -1,18 +1,18 @@
-//! The groups into which the preferences of a service divide the boards.
+//! The groups into which the preferences of a service divide the nodes.
 
 use bramble_cluster::{Node, SpreadPreference};
 
-/// Boards are named by their index, groups by a number. Each preference splits the groups of the one before it
-/// by the value of its label; boards without the label are a group, too.
+/// Nodes are named by their index, groups by a number. Each preference splits the groups of the one
+/// before it by the value of its label; nodes without the label are a group, too.
 #[derive(Debug)]
 pub(crate) struct Grouping {
-    /// All boards, in an order that keeps each group together.
+    /// All nodes, in an order that keeps each group together.
     pub(crate) order: Vec<usize>,
-    /// Where each board is in that order.
+    /// Where each node is in that order.
     pub(crate) positions: Vec<usize>,
     /// Where each group begins and ends in it.
     pub(crate) ends: Vec<[usize; 2]>,
-    /// For each board its groups, one for each preference.
+    /// For each node its groups, one for each preference.
     groups: Vec<usize>,
     preferences: usize,
 }
@@ -52,7 +52,7 @@ impl Grouping {
         grouping
     }
 
-    /// The groups that a board is in, the first preference's first.
+    /// The groups that a node is in, the first preference's first.
     pub(crate) fn of(&self, board: usize) -> &[usize] {
         &self.groups[board * self.preferences..][..self.preferences]
     }

@@ -1,31 +1,31 @@
-//! What the leader has heard of the boards.
+//! The leader's heartbeat and session data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{NodeId, Timestamp};
 
-/// What the leader has heard, in its memory only: none of it enters the log.
+/// The leader's in-memory view of the nodes. It never enters the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Heard {
-    /// Who leads: this node.
+    /// The leader, which is this node.
     pub leader: NodeId,
-    /// Since when.
+    /// When it was elected.
     pub leading_since: Timestamp,
-    /// Who led before, if that is known and was another.
+    /// The previous leader, if known and different.
     pub former_leader: Option<NodeId>,
-    /// Who votes in the consensus now; empty if that is not known.
+    /// The current Raft voters; empty if unknown.
     pub voters: BTreeSet<NodeId>,
-    /// The nodes that were heard of since this node leads.
+    /// The nodes that have contacted this leader in its term.
     pub contacts: BTreeMap<NodeId, Contact>,
 }
 
-/// What was heard of a node.
+/// The state of a node's session.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Contact {
-    /// When it last said anything.
+    /// The time of its last message.
     pub last_heard: Timestamp,
     /// Whether it has a session. One that was cut may come back before the node counts as down.
     pub is_connected: bool,
-    /// Whether it said goodbye: its tasks are replaced before it goes.
+    /// Whether it announced its shutdown, so that its tasks are replaced first.
     pub is_leaving: bool,
 }

@@ -1,4 +1,4 @@
-//! What is forgotten: ended tasks beyond those kept to look at.
+//! Prunes the task history.
 
 use bramble_cluster::{DesiredState, Task, TaskCause, limits};
 
@@ -6,15 +6,15 @@ use crate::{
     draft::Draft, orchestrator::update::is_going_on, timing::REBALANCE_COOL_DOWN, view::View,
 };
 
-/// Forgets the ended tasks that nobody needs: of each slot the oldest beyond the cluster's limit,
-/// and all that were to be removed.
+/// Removes each slot's oldest terminal tasks beyond the history limit, and those marked for
+/// removal.
 pub(crate) fn prune(view: &View<'_>, draft: &mut Draft<'_>) {
     let limit = view
         .state
         .cluster()
         .map_or(limits::TASK_HISTORY_DEFAULT, |cluster| cluster.spec.task_history_limit);
     for group in &view.groups {
-        // A roll-out counts failures by the tasks that failed: keep one a slot.
+        // A rollout counts failures by the tasks that failed: keep one a slot.
         let limit = if group.service.is_some_and(is_going_on) { limit.max(1) } else { limit };
         draft.attend(group.id, |draft| group.slots().for_each(|it| prune_slot(it, limit, draft)));
     }
@@ -31,7 +31,7 @@ fn prune_slot(tasks: &[&Task], limit: u32, draft: &mut Draft<'_>) {
         let is_wanted = task.desired == DesiredState::Shutdown && task.node.is_some();
         // A slot exists as long as it has a task: one stays, even if none is wanted there now.
         let is_last = age == 0 && !has_claim;
-        // The next move for balance waits until some time after this one.
+        // The rebalance cooldown counts from this task.
         let mut is_cooling = || {
             task.cause == TaskCause::Balanced
                 && !draft.is_due(task.created_at + REBALANCE_COOL_DOWN)

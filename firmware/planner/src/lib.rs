@@ -1,52 +1,49 @@
-//! What should happen next.
+//! Decides what happens next.
 //!
-//! This crate owns every decision of a bramble that is not made by a person: what the leader does
-//! with the cluster ([`plan_cluster`]), what a board does with its tasks ([`plan_node`]), who founds
-//! a cluster that is not there yet ([`founding`]), the steps of an OS rollout ([`os_update`]), and when a
-//! container that is one board's alone runs again ([`restart`]). It also says [`why`] things are as they are,
-//! and what would become of them if boards were lost ([`rehearsal`]).
-//! It touches nothing: time, observations and ids come in as arguments, and what should be done goes
-//! out as data.
+//! This crate owns the automatic decisions: the leader's plan ([`plan_cluster`]), a node's plan for
+//! its tasks ([`plan_node`]), cluster bootstrap ([`founding`]), OS rollouts ([`os_update`]) and
+//! restarts of standalone containers ([`restart`]). It also explains the current state ([`why`])
+//! and simulates node failures ([`rehearsal`]). It does no I/O: time, observations and IDs are
+//! arguments, and decisions are returned as data.
 //!
 //! # The cluster's plan
-//! The leader calls [`plan_cluster`] with the state, what it has [`Heard`] and the time; proposes the
-//! [`Plan`]'s commands as one entry; and calls again until the plan is empty, then at
-//! [`Plan::wake_at`] or when anything changes. The steps, one module each:
-//! 1. `liveness` judges who is there. The steps after it go on from its verdicts, so that a lost
-//!    board's tasks are replaced in the very plan that finds it down.
-//! 2. `allocator` gives boards numbers, networks and services addresses and ports.
-//!    [`volumes`] advances migrations.
-//! 3. `orchestrator` decides for each slot of each service which task ends and which is wanted:
-//!    scaling, replacement under the restart policy, roll-outs, leaving boards, balance.
-//! 4. `scheduler` finds a board for what is wanted, or says in one line why there is none.
-//! 5. `history` forgets ended tasks beyond those kept to look at.
-//! 6. `authority` ends the trust in a former certificate authority.
-//! 7. `membership` chooses who votes.
+//! The leader calls [`plan_cluster`] with the state, its session data ([`Heard`]) and the time, and
+//! proposes the [`Plan`]'s commands as one entry. It repeats until the plan is empty, then plans
+//! again at [`Plan::wake_at`] or on any change. The steps, in order:
+//! - `liveness` determines which nodes are up. Later steps use its results, so the plan that marks
+//!   a node down also replaces its tasks.
+//! - `allocator` allocates node numbers, addresses and ports. [`volumes`] advances migrations.
+//! - `orchestrator` decides which tasks stop and start in each slot: scaling, restarts, rollouts,
+//!   drains and rebalancing.
+//! - `scheduler` assigns tasks to nodes, or explains in one line why it cannot.
+//! - `history` prunes terminal tasks.
+//! - `authority` ends the trust in previous CAs.
+//! - `membership` chooses the Raft voters.
 //!
-//! A leader keeps a [`Planner`], which makes the same plans from what changed: it has a `tally` of all tasks, and an
-//! `agenda` of the services that are not at rest.
+//! A leader keeps a [`Planner`], which produces the same plans incrementally from task counts
+//! (`tally`) and a dirty set of services (`agenda`).
 //!
-//! [`assignment()`] then says what one node should have, and [`network_map()`] who is where.
+//! [`assignment()`] builds a node's desired state, and [`network_map()`] the network map.
 //!
 //! # Terms
-//! - **claim**: a task whose desired state is Running; it claims its slot. Two claims of one slot are
-//!   a task and its **successor** that starts first; the newest wins when it runs.
-//! - **vacant**: a slot in which nothing runs any more, as far as anybody can know.
-//! - **dirty**: a task that runs something else than its service wants by now.
-//! - **busy**: a slot that a roll-out has begun to change and that does not run again yet.
-//! - **open**: a board that takes tasks: Ready, active, and not about to leave.
-//! - **lost**: a task on a board that is down; another takes its place at once.
-//! - **draft**: a plan in the making; **view**: the state as a plan looks at it.
+//! - **claim**: a task whose desired state is Running; it claims its slot. Two claims on one slot
+//!   are a task and its start-first **successor**; the newest wins once it runs.
+//! - **vacant**: a slot whose tasks are all terminal, unassigned or lost.
+//! - **dirty**: a task whose spec differs from its service's.
+//! - **busy**: a slot that a rollout has begun to update and that is not running again yet.
+//! - **open**: a node that accepts tasks: ready, active and not leaving.
+//! - **lost**: a task on a down node; it is replaced immediately.
+//! - **draft**: a plan under construction; **view**: the state as indexed for planning.
 //!
 //! # Invariants
-//! - Planning is a function of its arguments and has no errors: it returns what can be done, with
-//!   [`Reason`]s in the operator's words for what is done and for what can not be.
-//! - It converges: applying a plan and planning again at the same instant reaches the empty plan in
-//!   a bounded number of rounds, whatever the state (a property test tries).
-//! - Everything follows from the state and what was heard: a new leader goes on where the old one
-//!   stopped, back-off and roll-outs included.
-//! - Planned commands carry the version of what they were planned against; a plan changes the
-//!   version of an object only after all of its commands that were planned against it.
+//! - Planning is pure and infallible. It returns what can be done, with human-readable [`Reason`]s
+//!   for actions and obstacles.
+//! - It converges: from any state, applying and replanning at the same instant reaches the empty
+//!   plan in a bounded number of rounds (checked by a property test).
+//! - Plans depend only on the state and session data, so a new leader continues where the old one
+//!   stopped, including backoff and rollouts.
+//! - Commands carry the version that they were planned against. A plan changes an object's version
+//!   only after all its commands that name that version.
 
 #![forbid(unsafe_code)]
 

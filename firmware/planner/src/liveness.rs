@@ -1,9 +1,9 @@
-//! Who is there: the leader's verdict on each node.
+//! Failure detection on the leader.
 //!
-//! A node is Ready as soon as it is heard of, and Down when it was not heard of for
-//! [`DOWN_AFTER`]. A new leader has heard of nobody yet: it gives every node [`LEADER_GRACE`] to find
-//! it, but the former leader's only [`SUSPECT_AFTER`]. The leader's own node is never Down, unless it
-//! has left the cluster; such a node stays Down. `--dispatcher-heartbeat` extends all three timeouts.
+//! A node is Ready on its first heartbeat and Down after [`DOWN_AFTER`] without one. A new leader
+//! allows every node [`LEADER_GRACE`] to reconnect, but the previous leader only [`SUSPECT_AFTER`].
+//! The leader's own node is never Down unless it has left the cluster; such a node stays Down.
+//! `--dispatcher-heartbeat` extends all three timeouts.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
     timing::{DOWN_AFTER, LEADER_GRACE, SUSPECT_AFTER, extended_timeout},
 };
 
-/// Judges every node; the plan goes on from these verdicts, the log learns of those that are new.
+/// Determines each node's state for the rest of the plan, and proposes the changes.
 pub(crate) fn judge(
     state: &ClusterState,
     heard: &Heard,
@@ -54,7 +54,7 @@ pub(crate) fn judge(
 
 fn verdict(node: &Node, heard: &Heard, extended: Duration, draft: &mut Draft<'_>) -> NodeState {
     if node.has_left {
-        // What is still heard of it is its farewell.
+        // Any remaining heartbeats are part of its departure.
         return NodeState::Down;
     }
     if let Some(last_heard) = last_heard(node.id, heard) {
@@ -83,7 +83,7 @@ fn verdict(node: &Node, heard: &Heard, extended: Duration, draft: &mut Draft<'_>
     }
 }
 
-/// When the node was last heard of by this leadership.
+/// The node's last heartbeat in this term.
 fn last_heard(node: NodeId, heard: &Heard) -> Option<Timestamp> {
     let last_heard = heard.contacts.get(&node)?.last_heard;
     (last_heard >= heard.leading_since).then_some(last_heard)

@@ -1,10 +1,10 @@
-//! Who votes in the consensus.
+//! Chooses the Raft voters.
 //!
-//! One with one or two boards, three from three, five from seven. Who votes and is there keeps
-//! voting; who is down is replaced as soon as another is Ready. A person may pin a node as manager
-//! or worker; a pinned manager that is down counts as any other. The number of voters stays odd
-//! unless the pins leave no choice. Boards that are dead make nobody a voter beyond the third: among five voters
-//! of which two are dead, the next loss is the end, among three live ones it is none.
+//! There is one voter for one or two nodes, three from three nodes and five from seven. A live
+//! voter keeps its vote; a down voter is replaced as soon as another node is ready. The
+//! administrator may pin a node as manager or worker; the pin of a down manager is ignored. The
+//! count stays odd unless pins prevent it. Dead nodes never raise it above three: five voters with
+//! two dead tolerate no further failure, while three live ones tolerate one.
 //!
 //! At most one witness votes, and only beside two nodes or more. A sole voter gets a [`standby`].
 
@@ -21,7 +21,7 @@ use crate::{
     view::{Board, View},
 };
 
-/// How many nodes should vote in a cluster of so many that could.
+/// The target number of voters for a number of eligible nodes.
 const fn target(nodes: usize) -> usize {
     match nodes {
         0..=2 => 1,
@@ -56,7 +56,7 @@ pub fn standby(
         .map(|node| node.id)
 }
 
-/// Writes down who votes now.
+/// Updates the nodes' roles to match the current voters.
 pub(crate) fn set_roles(view: &View<'_>, draft: &mut Draft<'_>) {
     if view.heard.voters.is_empty() {
         return;
@@ -70,7 +70,7 @@ pub(crate) fn set_roles(view: &View<'_>, draft: &mut Draft<'_>) {
     }
 }
 
-/// Who should vote, if others than now.
+/// The new voter set, if it should change.
 pub(crate) fn choose_voters(view: &View<'_>, draft: &mut Draft<'_>) -> Option<BTreeSet<NodeId>> {
     let current = &view.heard.voters;
     if current.is_empty() {
@@ -127,12 +127,12 @@ fn is_pinned_manager(board: &Board<'_>) -> bool {
     board.node.spec.role == Some(Role::Manager) && board.state == NodeState::Ready
 }
 
-/// A pinned worker never votes, nor does who has left.
+/// Pinned workers and nodes that have left never vote.
 fn may_vote(node: &Node) -> bool {
     node.spec.role != Some(Role::Worker) && !node.has_left
 }
 
-/// Whether a board has been down for so long that nobody should count on it.
+/// Whether a node has been down for too long to be expected back.
 fn is_dead(board: &Board<'_>, draft: &mut Draft<'_>) -> bool {
     let status = &board.node.status;
     board.state == NodeState::Down
@@ -140,13 +140,13 @@ fn is_dead(board: &Board<'_>, draft: &mut Draft<'_>) -> bool {
         && draft.is_due(status.since + DEAD_AFTER)
 }
 
-/// Who does not vote yet has to be there to begin.
+/// A non-voter must be ready to be promoted.
 fn is_eligible(board: &Board<'_>, is_voter: bool) -> bool {
     may_vote(board.node) && (is_voter || (board.state == NodeState::Ready && !board.is_leaving))
 }
 
-/// The smaller, the rather it votes: whoever is pinned first, then the leader, then whoever is
-/// there, votes already, is not drained, and is a member for longest.
+/// The sort key for voters, lowest first: pinned, leader, ready, already voting, not drained,
+/// oldest member.
 fn preference(view: &View<'_>, board: &Board<'_>) -> impl Ord + use<> {
     let node: &Node = board.node;
     (
@@ -160,13 +160,13 @@ fn preference(view: &View<'_>, board: &Board<'_>) -> impl Ord + use<> {
     )
 }
 
-/// Whether those that are there are a majority of the old voters and of the new ones, so that the
-/// change goes through and the cluster can decide after it.
+/// Whether live nodes form a majority of both the old and new voter sets, so that the change
+/// commits and quorum survives it.
 fn is_safe(view: &View<'_>, current: &BTreeSet<NodeId>, chosen: &BTreeSet<NodeId>) -> bool {
     let is_there = |id: &&NodeId| {
         **id == view.heard.leader
             || view.board(**id).is_some_and(|board| board.state == NodeState::Ready)
-            // Who leaves for good still helps to decide it.
+            // A departing node still votes on its own removal.
             || view.heard.contacts.get(*id).is_some_and(|contact| contact.is_connected)
     };
     let has_majority =

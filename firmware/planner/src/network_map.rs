@@ -1,4 +1,4 @@
-//! The map of the cluster's network, as the leader draws it for all boards.
+//! Builds the network map that the leader sends to all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,10 +15,10 @@ use crate::{
     references::References,
 };
 
-/// The label of a service whose clients stay with the task that they came to first.
+/// The service label that enables session affinity.
 const AFFINITY_LABEL: &str = "bramble.affinity";
 
-/// Who is where by now, from the state and the leader's term.
+/// Builds the network map from the state and the leader's term.
 pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
     let services = state.services().values();
     let tasks = state.tasks().values().filter_map(|task| Some((task.id, place(state, task)?)));
@@ -33,7 +33,7 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
         };
         (network.id, mapped)
     });
-    // Who left may be back as another node, at the same address.
+    // A node that left may have rejoined with a new ID at the same address.
     let boards = state.task_nodes().filter(|node| !node.has_left);
     NetworkMap {
         generation: Generation { term, version: state.version() },
@@ -57,7 +57,7 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
     }
 }
 
-/// Whether the maps of two states may differ. It takes the time of their differences, not of their size.
+/// Whether the maps of two states may differ. Takes time proportional to the diff.
 pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
     let changes = Changes::between(before, after);
     let mapped = |it: &Service| {
@@ -79,7 +79,7 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
         })
 }
 
-/// What a service runs, and what it would run again if its last update were taken back.
+/// The images of a service's current and previous specs.
 fn images(state: &ClusterState, service: &Service) -> BTreeSet<Digest> {
     References::of_service(service).images(state)
 }
@@ -100,7 +100,7 @@ fn board(state: &ClusterState, node: &Node) -> MappedBoard {
 /// Where a task is, if it runs.
 fn place(state: &ClusterState, task: &Task) -> Option<MappedTask> {
     let node = state.node(task.node?)?;
-    // What a lost board says of its tasks is no longer so.
+    // The task status on a down node is stale.
     let is_there = node.status.state != NodeState::Down;
     (task.status.state == TaskState::Running && is_there).then(|| MappedTask {
         service: task.service,
@@ -140,14 +140,14 @@ fn mapped_guest(state: &ClusterState, guest: &Guest) -> MappedGuest {
     }
 }
 
-/// What boards should have certificates of, once that was ever changed.
+/// The current CA, if it was ever rotated.
 fn authority(cluster: &Cluster) -> Option<MappedAuthority> {
     let former = cluster.former_authorities.iter().filter(|former| former.is_trusted).count();
     let former = u32::try_from(former).unwrap_or(u32::MAX);
     Some(MappedAuthority { digest: cluster.authority_digest()?, former })
 }
 
-/// How a service is reached, unless it is its boards' own affair.
+/// A service's endpoint; `None` unless its tasks have their own network namespace.
 fn endpoint(state: &ClusterState, service: &Service) -> Option<MappedEndpoint> {
     let task = &service.spec.task;
     if task.network() != ContainerNetwork::Own {

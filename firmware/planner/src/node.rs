@@ -1,32 +1,32 @@
-//! What a board does next with its tasks: [`plan_node`], and which orders it takes: [`is_newer`].
+//! Plans a node's task actions ([`plan_node`]) and orders its assignments ([`is_newer`]).
 //!
-//! The agent looks ([`Observed`]), asks [`plan_node`], does what the [`NodePlan`] says and tells the
-//! leader its reports. It calls again whenever something changed or at [`NodePlan::wake_at`].
+//! The agent observes ([`Observed`]), calls [`plan_node`], executes the [`NodePlan`] and sends its
+//! reports to the leader. It repeats on every change and at [`NodePlan::wake_at`].
 //!
-//! Before the first call the agent must have found again what its predecessor left (containers that
-//! run or have ended): what is not in [`Observed`] counts as gone. A report that was sent is noted
-//! in [`ObservedTask::reported`], or it is planned again at once.
+//! Before the first call, the agent must adopt the previous daemon's running and exited containers:
+//! anything missing from [`Observed`] counts as gone. It must record each sent report in
+//! [`ObservedTask::reported`], or the report is planned again immediately.
 //!
 //! # Rules
-//! - **Level-triggered.** The plan follows from the assignment, what is observed and the time; what
-//!   the agent has begun it must show in [`Observed`] (as [`Phase::Preparing`], [`Phase::Starting`],
-//!   [`Phase::Stopping`], [`Phase::Removing`]) before it asks again, or it is told the same again.
+//! - **Level-triggered.** The plan depends on the assignment, the observations and the time. Work
+//!   in progress must appear in [`Observed`] (as [`Phase::Preparing`], [`Phase::Starting`],
+//!   [`Phase::Stopping`] or [`Phase::Removing`]) before the next call, or it is planned again.
 //! - **One step per task and call.** At most one action and one report for each.
-//! - **A task runs once.** What was started is never started again: a container that was lost with
-//!   the board's power has ended, and the orchestrator replaces the task in its slot.
-//! - **States only move forward.** Nothing is reported that the cluster already knows or is past.
-//! - **What the assignment does not name goes**: stopped, then removed, once the quorum has vouched
-//!   for the assignment. Until a first one has come (generation 0), nothing is touched: the board
-//!   does not know what it should run.
-//! - **What ended stays** until its task leaves the assignment, so that its log can be read.
-//! - **What is tested** counts as starting until it works, and is stopped when it no longer does: its
-//!   task has failed, and is replaced.
-//! - **What is withheld** does not start; if it has, it runs on, and its reports are told.
+//! - **A task runs once.** A container lost to a power cut has ended, and the orchestrator replaces
+//!   its task.
+//! - **States only move forward.** A state that the cluster has already reached is not reported.
+//! - **Unassigned tasks are stopped and removed**, once a quorum has confirmed the assignment.
+//!   Before the first assignment (generation 0), the desired state is unknown and nothing is
+//!   touched.
+//! - **Exited containers stay** until their task leaves the assignment, to keep their logs.
+//! - **A task with a health check** is starting until it is healthy. If it becomes unhealthy it is
+//!   stopped, fails and is replaced.
+//! - **A withheld task** does not start. If it already has, it keeps running and reporting.
 //! - **A task with data** does not start while a container with data runs unknown to the leader.
 //! - **A node that boots without a quorum** follows [`ColdStart`], which wraps these rules.
-//! - **A board cut off from the quorum** starts nothing new, and stops its `on_partition: stop`
-//!   tasks: asked to at [`timing::CUT_OFF_AFTER`], killed at [`timing::CUT_OFF_KILL_AFTER`], before the
-//!   leader may start them elsewhere ([`timing::DOWN_AFTER`]).
+//! - **A node partitioned from the quorum** starts nothing. It signals its `on_partition: stop`
+//!   tasks at [`timing::CUT_OFF_AFTER`] and kills them at [`timing::CUT_OFF_KILL_AFTER`], before
+//!   the leader may start them elsewhere ([`timing::DOWN_AFTER`]).
 //!
 //! [`timing::CUT_OFF_AFTER`]: crate::timing::CUT_OFF_AFTER
 //! [`timing::CUT_OFF_KILL_AFTER`]: crate::timing::CUT_OFF_KILL_AFTER
@@ -47,8 +47,7 @@ use bramble_cluster::{Assignment, Generation, TaskId, TaskReport, Timestamp};
 pub use self::cold_start::{COLD_START_AFTER, ColdStart};
 pub use self::observed::{Health, Observed, ObservedTask, Phase, Reported, StopReason};
 
-/// How long a container has between its stop signal and its kill unless its specification says
-/// otherwise.
+/// The default time between the stop signal and SIGKILL.
 pub const GRACE_PERIOD_DEFAULT: Duration = Duration::from_secs(10);
 
 /// A container that has not ended this long after its kill is killed again.
@@ -57,14 +56,14 @@ pub const KILL_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// A report that was not acknowledged for this long is sent again.
 pub const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// What a board does next.
+/// What a node does next.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodePlan {
     /// What to do, at most one action for each task, in the order of their ids.
     pub actions: Vec<NodeAction>,
-    /// What to tell the leader, at most one report for each task, in the order of their ids.
+    /// The reports for the leader, at most one per task, sorted by ID.
     pub reports: Vec<TaskReport>,
-    /// When to ask again if nothing else happens before.
+    /// When to plan again if nothing changes first.
     pub wake_at: Option<Timestamp>,
 }
 
@@ -79,24 +78,24 @@ pub enum NodeAction {
     Start(TaskId),
     /// Ask the container to stop. Then [`Phase::Stopping`].
     Signal {
-        /// Whose.
+        /// The task's ID.
         id: TaskId,
         /// The signal by the specification, `SIGTERM` or a number; empty takes the image's, and
         /// SIGTERM if that names none.
         signal: String,
-        /// Why.
+        /// The reason.
         reason: StopReason,
     },
     /// End the container at once. Then [`Phase::Stopping`] with `killed_at`. Of a container that is
     /// only starting: it must not start; the phase stays until that is decided.
     Kill {
-        /// Whose.
+        /// The task's ID.
         id: TaskId,
         /// Why, for [`Phase::Stopping`] if it was not asked to stop before.
         reason: StopReason,
     },
-    /// Give up a preparation in flight, or take away everything that is left: container, file
-    /// system, log. Then [`Phase::Removing`], and in the end [`Phase::Nothing`].
+    /// Cancel a preparation, or remove the container, file system and log. Leads to
+    /// [`Phase::Removing`], then [`Phase::Nothing`].
     Remove(TaskId),
 }
 
@@ -110,15 +109,15 @@ impl NodeAction {
     }
 }
 
-/// Whether an assignment that was `offered` may take the place of the `current` one.
+/// Whether the `offered` assignment may replace the `current` one.
 ///
-/// Older ones come from deposed leaders or overtook each other on the way; they are refused. An
-/// equal one says the same again, perhaps with newer addresses of the images' holders.
+/// Older ones come from deposed leaders or were reordered, and are rejected. An equal one may carry
+/// newer addresses of image holders.
 pub fn is_newer(offered: Generation, current: Generation) -> bool {
     offered >= current
 }
 
-/// What a board does next. See the module's rules.
+/// What a node does next. See the module's rules.
 pub fn plan_node(assignment: &Assignment, observed: &Observed, now: Timestamp) -> NodePlan {
     let is_assigned = assignment.generation != Generation::default();
     let orders: BTreeMap<_, _> = assignment.tasks.iter().map(|task| (task.id, task)).collect();
@@ -145,7 +144,7 @@ pub fn plan_node(assignment: &Assignment, observed: &Observed, now: Timestamp) -
     planning.plan
 }
 
-/// A plan in the making.
+/// A plan under construction.
 struct Planning<'a> {
     observed: &'a Observed,
     now: Timestamp,

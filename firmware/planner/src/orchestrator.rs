@@ -1,22 +1,19 @@
-//! Which tasks there should be: for each slot of each service at most one, and another when it ends.
+//! Decides which tasks should exist: one per slot, replaced when it ends.
 //!
-//! A task whose desired state is Running *claims* its slot. A slot has two claims only while a
-//! successor starts before its predecessor stops (start-first) or during a failover: the newest claim
-//! wins as soon as it runs.
-//! Everything follows from the tasks themselves, so that a new leader goes on where the old
-//! one stopped.
+//! A task whose desired state is Running *claims* its slot. A slot has two claims only during a
+//! start-first replacement or a failover, and the newest wins once it runs. All decisions derive
+//! from the tasks, so a new leader continues where the old one stopped.
 //!
 //! Where Swarm leaves a choice:
-//! - A slot is filled again only when what ran in it has ended, or its board is lost.
-//! - Tasks leave a drained or leaving board start-first, unless the service updates stop-first and
-//!   has one replica or says `on_partition: stop`: then no two of a slot may run at a time.
-//! - The tasks of a lost board are replaced whatever the restart policy says: they did not end.
-//!   They keep their claim until the replacement runs, in case the node returns first.
-//! - A global service's tasks stay where they are when their board is lost: nobody replaces them
-//!   elsewhere, and a board that was only cut off goes on with what it runs.
-//! - So do tasks with a local volume ([`ClusterState::required_node`]), also when their board is
-//!   drained or leaves: they stop, and start there again. Two never run on one volume unless
-//!   updates start first.
+//! - A slot is refilled only after its task has ended or its node is lost.
+//! - Tasks leave a drained or departing node start-first, unless the service updates stop-first and
+//!   has one replica or sets `on_partition: stop`. Its tasks must then never overlap.
+//! - Tasks on a lost node did not exit, so they are replaced regardless of the restart policy. They
+//!   keep their claim until the replacement runs, in case the node returns first.
+//! - Global tasks on a lost node are not replaced, and continue if it was only partitioned.
+//! - The same holds for tasks with a local volume ([`ClusterState::required_node`]). If their node
+//!   is drained or leaves, they stop and later start there again. Two never run on one volume
+//!   unless updates are start-first.
 //!
 //! [`ClusterState::required_node`]: bramble_cluster::ClusterState::required_node
 
@@ -112,11 +109,11 @@ fn release_fixed_addresses(view: &View<'_>, group: &Group<'_>, draft: &mut Draft
     }
 }
 
-/// Gives up on the containers of boards that are down for so long that nobody will hear of them again.
+/// Orphans the containers of nodes that have been down too long to be expected back.
 fn orphan_lost(view: &View<'_>, draft: &mut Draft<'_>) {
     for board in &view.boards {
         let status = &board.node.status;
-        // A board found down just now is judged again with the next plan.
+        // A node found down just now is judged again with the next plan.
         if board.state != NodeState::Down
             || status.state != NodeState::Down
             || !draft.is_due(status.since + ORPHAN_AFTER)

@@ -9,9 +9,9 @@ use bramble_cluster::{Command, NodeId, ServiceId, TaskId, Timestamp};
 pub struct Plan {
     /// To propose, in this order, in one entry.
     pub commands: Vec<Command>,
-    /// Who should vote, if others than now.
+    /// The new voter set, if it should change.
     pub voters: Option<BTreeSet<NodeId>>,
-    /// Why, in the operator's words.
+    /// Human-readable reasons.
     pub reasons: Vec<Reason>,
     /// When to plan again if nothing happens before.
     pub wake_at: Option<Timestamp>,

@@ -1,5 +1,5 @@
-//! What would become of the cluster if boards were lost: it is planned on, on a copy of the state, while
-//! the boards that are left do at once what they are told.
+//! Simulates node failures by planning on a copy of the state, with surviving nodes that act
+//! instantly.
 
 pub mod drain;
 mod replicated;
@@ -20,35 +20,35 @@ use crate::{
     volumes::data_name,
 };
 
-/// What would become of the cluster without some of its boards.
+/// The simulated outcome of losing some nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rehearsal {
     /// How many managers there are.
     pub managers: usize,
     /// How many of them are left.
     pub managers_left: usize,
-    /// Whether these can decide. If not, nothing moves: what runs goes on running, and no more.
+    /// Whether they form a quorum. If not, running tasks continue but none is rescheduled.
     pub has_quorum: bool,
     /// How many further managers may be lost after that, one after the other.
     pub spare_managers: usize,
-    /// Tasks that run on another board then.
+    /// Tasks that run on another node then.
     pub moves: Vec<Move>,
     /// Tasks that run nowhere then.
     pub waits: Vec<Wait>,
-    /// Tasks that end with their board, as each board has its own.
+    /// Global tasks, which end with their node.
     pub ends: Vec<Place>,
     /// Local volumes of services that are out of reach then.
     pub volumes: Vec<LostVolume>,
-    /// Images of tasks that move, which no other board has, as their services name them.
+    /// Images of tasks that move, which no other node has, as their services name them.
     pub images: Vec<String>,
     /// The replicated volumes that lose a copy.
     pub replicated: BTreeMap<VolumeId, VolumeOutcome>,
 }
 
-/// A task, and the board that it was on.
+/// A task, and the node that it was on.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// Of which service.
+    /// The service's ID.
     pub service: ServiceId,
     /// `web.2`
     pub task: String,
@@ -56,10 +56,10 @@ pub struct Place {
     pub node: NodeId,
 }
 
-/// A task that runs on another board.
+/// A task that runs on another node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
-    /// Which, and where it was.
+    /// The task and its previous node.
     pub place: Place,
     /// Where it runs then.
     pub to: NodeId,
@@ -70,9 +70,9 @@ pub struct Move {
 /// A task that runs nowhere.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wait {
-    /// Which, and where it was.
+    /// The task and its previous node.
     pub place: Place,
-    /// Why, in the operator's words.
+    /// A human-readable reason.
     pub reason: String,
 }
 
@@ -87,8 +87,7 @@ pub struct LostVolume {
     pub service: String,
 }
 
-/// Plans on without the boards in `lost`, which are lost at the same moment. `voters` are the managers,
-/// `leader` is who leads them now.
+/// Simulates the simultaneous failure of `lost`, given the current `voters` and `leader`.
 pub fn rehearse(
     state: &ClusterState,
     voters: &BTreeSet<NodeId>,
@@ -96,7 +95,7 @@ pub fn rehearse(
     now: Timestamp,
     lost: &BTreeSet<NodeId>,
 ) -> Rehearsal {
-    // Who is down already is no help either.
+    // Nodes that are already down do not count either.
     let is_there = |id: &NodeId| {
         !lost.contains(id) && state.node(*id).is_some_and(|it| it.status.state != NodeState::Down)
     };
@@ -129,7 +128,7 @@ pub fn rehearse(
 }
 
 impl Rehearsal {
-    /// Tells what became of the tasks that ran before.
+    /// Records the outcome of each previously running task.
     fn compare(&mut self, before: &ClusterState, after: &ClusterState, lost: &BTreeSet<NodeId>) {
         let (newest, claims) = (claims(before), claims(after));
         let ran = before.tasks().values().filter(|task| is_current(task));
@@ -219,7 +218,7 @@ fn place(state: &ClusterState, task: &Task) -> Option<Place> {
     Some(Place { service: task.service, task: name, node })
 }
 
-/// The local volumes of services on the boards that are lost.
+/// The local volumes of services on the nodes that are lost.
 fn lost_volumes(state: &ClusterState, lost: &BTreeSet<NodeId>) -> Vec<LostVolume> {
     let mut volumes = BTreeSet::new();
     let on_lost = lost.iter().flat_map(|node| state.volumes().on_node(*node));

@@ -1,26 +1,26 @@
-//! Whether a container that belongs to one board alone runs again after it has ended, and when.
+//! Restart policies of standalone containers.
 //!
-//! Tasks are never restarted, they are replaced (`orchestrator`). These are, as Docker's engine does it.
+//! These restart in place, as in Docker Engine. Tasks are replaced instead (`orchestrator`).
 
 use std::time::Duration;
 
 /// The first wait; each further one is twice as long.
 const FIRST_DELAY: Duration = Duration::from_millis(100);
 const LONGEST_DELAY: Duration = Duration::from_secs(60);
-/// A run of this length was a good one: the next wait is the first again.
+/// A run of this length resets the backoff.
 const GOOD_RUN: Duration = Duration::from_secs(10);
 
-/// When a container runs again.
+/// A container's restart policy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RestartRule {
-    /// Never by itself.
+    /// Never restart automatically.
     #[default]
     No,
-    /// When it failed, so many times at most; 0 is without limit.
+    /// Restart on failure, up to this many times; 0 is unlimited.
     OnFailure(u32),
-    /// Always, and when its board starts even if somebody had stopped it.
+    /// Always restart, and start at boot even after a manual stop.
     Always,
-    /// Always, unless somebody stopped it.
+    /// Always restart, unless stopped manually.
     UnlessStopped,
 }
 
@@ -31,9 +31,9 @@ pub struct EndedRun {
     pub code: i32,
     /// How long it was.
     pub length: Duration,
-    /// Whether somebody asked for the end.
+    /// Whether it was stopped manually.
     pub was_stopped: bool,
-    /// How often the rule let the container run again before.
+    /// The number of restarts so far.
     pub restarts: u32,
     /// How long it waited the last time; zero if it did not.
     pub delay: Duration,
@@ -53,13 +53,13 @@ pub fn restart_after(rule: RestartRule, run: &EndedRun) -> Option<Duration> {
     (is_wanted && !run.was_stopped).then_some(delay)
 }
 
-/// Whether a container runs again when its board starts. `ran` says whether it did when the board ended.
+/// Whether a container starts at boot. `ran` is whether it was running when the node went down.
 pub fn starts_with_board(rule: RestartRule, run: &EndedRun, ran: bool) -> bool {
     match rule {
         RestartRule::No => false,
         RestartRule::Always => true,
         RestartRule::UnlessStopped => !run.was_stopped,
-        // The end of its board is no fault of a container, but it did not end well either.
+        // A container that went down with its node did not exit successfully.
         RestartRule::OnFailure(most) => {
             !run.was_stopped && (ran || run.code != 0) && (most == 0 || run.restarts < most)
         }
@@ -79,7 +79,7 @@ mod tests {
     };
 
     #[test]
-    fn each_rule_wants_what_its_name_says() {
+    fn each_policy_restarts_the_expected_exits() {
         let wants = |rule, run: EndedRun| restart_after(rule, &run).is_some();
         let well = EndedRun { code: 0, ..FAILED };
         let stopped = EndedRun { was_stopped: true, ..FAILED };
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn who_dies_young_waits_longer_each_time_up_to_a_minute() {
+    fn early_exits_back_off_up_to_a_minute() {
         let mut run = FAILED;
         let mut waits = Vec::new();
         for _ in 0..12 {
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_board_that_starts_brings_back_what_ran() {
+    fn containers_start_at_boot_according_to_policy() {
         let stopped = EndedRun { was_stopped: true, code: 0, ..FAILED };
         let ran = EndedRun { code: 0, ..FAILED };
         for (rule, expected) in [

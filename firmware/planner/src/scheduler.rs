@@ -1,7 +1,7 @@
-//! Which board a task goes to: those that fit ([`filter`]), and of them the best ([`rank`]).
+//! Which node a task goes to: those that fit ([`filter`]), and of them the best ([`rank`]).
 //!
-//! A task that replaces another prefers a node that has its image. A task with a local volume goes to the
-//! volume's node, and waits if that node cannot take it.
+//! A task that replaces another prefers a node that has its image. A task with a local volume goes
+//! to the volume's node, and waits if that node cannot take it.
 
 mod candidates;
 pub(crate) mod dependency;
@@ -34,7 +34,7 @@ use crate::{
 /// How long a task waits for a routine step before the reason appears as its error.
 const BRIEF_WAIT: Duration = Duration::from_secs(3);
 
-/// What is known of a service while its tasks are given places.
+/// Per-service state during scheduling.
 #[derive(Debug)]
 struct Search<'a> {
     task_counts: TaskCounts,
@@ -45,8 +45,8 @@ struct Search<'a> {
     sidecars: Vec<&'a Service>,
 }
 
-/// Finds places for the tasks that wait, oldest first, and then for those that were asked for. Ends when the
-/// plan is full: the next one goes on.
+/// Schedules pending tasks, oldest first, then newly requested ones. Stops when the plan is full;
+/// the next plan continues.
 pub(crate) fn schedule<'a>(view: &mut View<'a>, sidecars: &Sidecars<'a>, draft: &mut Draft<'a>) {
     let mut counted = BTreeMap::new();
     let mut waiting: Vec<(&'a Service, &'a Task)> = Vec::new();
@@ -87,7 +87,7 @@ fn is_waiting(task: &Task, draft: &Draft<'_>) -> bool {
         && !draft.is_withdrawn(task.id)
 }
 
-/// Gives a waiting task to a board, or says why none is good.
+/// Assigns a pending task, or records why no node is suitable.
 fn give<'a>(
     view: &mut View<'a>,
     service: &'a Service,
@@ -112,7 +112,7 @@ fn give<'a>(
     }
 }
 
-/// Creates a task that was asked for, on the best board or waiting for one.
+/// Creates a task that was asked for, on the best node or waiting for one.
 fn create<'a>(
     view: &mut View<'a>,
     request: &Request<'a>,
@@ -163,7 +163,7 @@ fn create<'a>(
         return;
     }
     draft.reason(Subject::Task(id), format!("{name}: {error}"));
-    // The version that it gets is not known yet, and nobody else knows of it.
+    // The new task's version is not known yet, and no other command can refer to it.
     draft.command(Command::ExplainTask { id, version: Version(0), error });
 }
 
@@ -191,7 +191,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The best board for a task and its addresses, or what it waits for.
+    /// The best node for a task and its addresses, or what it waits for.
     fn place(
         &mut self,
         view: &mut View<'_>,
@@ -253,7 +253,7 @@ impl<'a> Search<'a> {
         if let Some(found) = near_data::find(view, demand, counts, location) {
             return found;
         }
-        // Mostly a service lacks one task: then it does not pay to sort the boards.
+        // Usually only one task is missing, so sorting the nodes does not pay off.
         if self.candidates.is_none() && counts.added.is_empty() {
             let spread = rank::spread(view, &demand.spec.placement, &counts.claims);
             if let Some(best) = spread.best(boards, demand, counts) {
@@ -268,7 +268,7 @@ impl<'a> Search<'a> {
             .ok_or_else(|| candidates.explain(view, demand, counts))
     }
 
-    /// Books a task on a board.
+    /// Books a task on a node.
     fn take(&mut self, view: &mut View<'_>, demand: &Demand<'_>, index: usize) -> NodeId {
         view.boards[index].take(demand.service, &demand.spec.resources);
         view.placed += 1;

@@ -1,4 +1,4 @@
-//! What a plan needs to know of all tasks, counted as they come, change and go.
+//! Incrementally maintained task counts.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +6,17 @@ use bramble_cluster::{
     ClusterState, DesiredState, NodeId, ServiceId, Task, TaskCause, TaskId, TaskState, Timestamp,
 };
 
-/// How many there are of each; none is no entry.
+/// Counts by key. Zero counts are omitted.
 type Counts<K> = BTreeMap<K, u32>;
 
 /// The sums over the tasks of a state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
-    /// Tasks that should run and have not ended, by board.
+    /// Tasks that should run and have not ended, by node.
     pub(crate) claims: Counts<NodeId>,
-    /// Tasks that have no board, by service.
+    /// Tasks that have no node, by service.
     pub(crate) waiting: Counts<ServiceId>,
-    /// Tasks that were made for balance, by when.
+    /// Tasks created by rebalancing, by creation time.
     pub(crate) moved: Counts<Timestamp>,
     /// Those of them that should run and do not.
     pub(crate) moving: Counts<TaskId>,

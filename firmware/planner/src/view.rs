@@ -1,4 +1,5 @@
-//! The state as a plan looks at it: boards with what they have left, tasks by service and slot.
+//! The state as indexed for planning: nodes with their free resources, and tasks by service and
+//! slot.
 
 use std::{
     borrow::Cow,
@@ -19,7 +20,7 @@ use crate::{
     timing::DOWN_AFTER,
 };
 
-/// How many groupings of the boards are kept.
+/// How many groupings of the nodes are kept.
 const GROUPINGS: usize = 8;
 
 /// What a plan is made from.
@@ -30,27 +31,27 @@ pub(crate) struct View<'a> {
     pub(crate) now: Timestamp,
     /// By node id.
     pub(crate) boards: Vec<Board<'a>>,
-    /// Of all tasks.
+    /// The counts of all tasks.
     pub(crate) tally: Cow<'a, Tally>,
-    /// Those that are looked at, by service id.
+    /// The tasks being planned, by service ID.
     pub(crate) groups: Vec<Group<'a>>,
-    /// Those that nobody has.
+    /// The address allocator.
     pub(crate) addresses: Addresses<'a>,
-    /// How many tasks this plan has given a board so far.
+    /// How many tasks this plan has given a node so far.
     pub(crate) placed: usize,
     /// The volumes, with the bindings of the tasks that this plan has placed.
     pub(crate) volumes: Volumes,
-    /// Those that were made last: services often have the same preferences.
+    /// A cache of recent groupings, because services often share preferences.
     groupings: RefCell<Vec<(Vec<SpreadPreference>, Rc<Grouping>)>>,
 }
 
-/// A node, and what of it is left.
+/// A node and its remaining resources.
 #[derive(Debug)]
 pub(crate) struct Board<'a> {
-    /// The node's. A search among a thousand boards would fetch each node from memory for it.
+    /// A copy of the node's ID, which avoids pointer chasing in searches.
     pub(crate) id: NodeId,
     pub(crate) node: &'a Node,
-    /// The verdict of this plan, which the state may not know yet.
+    /// Its liveness in this plan, which may not be committed yet.
     pub(crate) state: NodeState,
     pub(crate) is_leaving: bool,
     /// What its tasks that have not ended reserve.
@@ -67,7 +68,7 @@ pub(crate) struct Board<'a> {
 #[derive(Debug)]
 pub(crate) struct Group<'a> {
     pub(crate) id: ServiceId,
-    /// The slots that are looked at, if not all are. The others are at rest, and as many as are wanted.
+    /// The slots being planned, if not all. The rest have converged, and the slot count is correct.
     pub(crate) only: Option<BTreeSet<Slot>>,
     /// `None`: it was removed, its tasks are still there.
     pub(crate) service: Option<&'a Service>,
@@ -75,7 +76,7 @@ pub(crate) struct Group<'a> {
 }
 
 impl<'a> View<'a> {
-    /// For who looks at the boards, and plans nothing.
+    /// A view for inspecting nodes without planning.
     pub(crate) fn new(
         state: &'a ClusterState,
         heard: &'a Heard,
@@ -116,7 +117,7 @@ impl<'a> View<'a> {
         Self { state, heard, now, boards, tally, groups, addresses, placed: 0, volumes, groupings }
     }
 
-    /// How preferences divide the boards.
+    /// How preferences divide the nodes.
     pub(crate) fn grouping(&self, preferences: &[SpreadPreference]) -> Rc<Grouping> {
         let mut known = self.groupings.borrow_mut();
         if let Some((_, grouping)) = known.iter().find(|(other, _)| other == preferences) {
@@ -134,24 +135,24 @@ impl<'a> View<'a> {
         found.map_or(&[], |index| &self.groups[index].tasks)
     }
 
-    /// The board of a node.
+    /// Looks up a node.
     pub(crate) fn board(&self, node: NodeId) -> Option<&Board<'a>> {
         self.boards.get(index_of(&self.boards, node)?)
     }
 
-    /// The board that a task has, if any.
+    /// The node that a task has, if any.
     pub(crate) fn board_of(&self, task: &Task) -> Option<&Board<'a>> {
         self.board(task.node?)
     }
 
-    /// Whether a task's board is lost, so that another task may take its place.
+    /// Whether a task may be replaced because its node is lost.
     ///
-    /// A task with a local volume is never lost: it waits for its board. One that must not run twice is
-    /// lost later than others:
-    /// - The log has to say that the board is down. Then [`crate::assignment()`] withholds such tasks
-    ///   from the board, and none can start there any more.
-    /// - [`DOWN_AFTER`] has to pass since the election. The leader before may have confirmed the board
-    ///   up to then, and the board needs that long to stop such tasks.
+    /// A task with a local volume is never lost: it waits for its node. An `on_partition: stop`
+    /// task has two further conditions:
+    /// - The log must record the node as down. [`crate::assignment()`] then withholds such tasks,
+    ///   so none can start there.
+    /// - [`DOWN_AFTER`] must have passed since the election. The previous leader may have confirmed
+    ///   the node until then, and the node needs that long to stop such tasks.
     pub(crate) fn is_lost(&self, task: &Task, draft: &mut Draft<'_>) -> bool {
         let Some(node) = task.node else { return false };
         let Some(board) = self.board(node) else { return true };
@@ -165,7 +166,7 @@ impl<'a> View<'a> {
         is_agreed && draft.is_due(self.heard.leading_since + DOWN_AFTER)
     }
 
-    /// Whether a slot can be filled on one board alone, and that one is not there.
+    /// Whether a slot is pinned to an unavailable node.
     pub(crate) fn is_away(&self, service: &Service, slot: Slot) -> bool {
         let only = match slot {
             Slot::Node(node) => Some(node),
@@ -191,12 +192,12 @@ impl Board<'_> {
             && self.node.spec.availability == Availability::Active
     }
 
-    /// Its name for people.
+    /// Its host name.
     pub(crate) fn name(&self) -> &str {
         &self.node.description.hostname
     }
 
-    /// What no task reserved yet.
+    /// Its unreserved resources.
     pub(crate) fn free(&self) -> Resources {
         let has = self.node.description.resources;
         Resources {
@@ -236,12 +237,12 @@ impl<'a> Group<'a> {
     }
 }
 
-/// The place of a node's board.
+/// The index of a node.
 pub(crate) fn index_of(boards: &[Board<'_>], node: NodeId) -> Option<usize> {
     boards.binary_search_by_key(&node, |board| board.id).ok()
 }
 
-/// The ports that a task of the service takes on its board.
+/// The ports that a task of the service takes on its node.
 pub(crate) fn host_ports(service: &Service) -> impl Iterator<Item = (u16, PortProtocol)> {
     let ports = service.spec.endpoint.ports.iter();
     ports
@@ -249,7 +250,7 @@ pub(crate) fn host_ports(service: &Service) -> impl Iterator<Item = (u16, PortPr
         .map(|port| (port.published, port.protocol))
 }
 
-/// A slot's name for people: `web.3`, or `web on pi-2`.
+/// A slot's display name: `web.3`, or `web on pi-2`.
 pub(crate) fn slot_name(view: &View<'_>, service_name: &str, slot: Slot) -> String {
     match slot {
         Slot::Replica(number) => format!("{service_name}.{number}"),

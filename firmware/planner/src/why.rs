@@ -1,7 +1,6 @@
-//! Why something is where it is, waits or has failed, in plain words.
+//! Human-readable explanations of placements, waits and failures.
 //!
-//! Most of it follows from the state as it is now. What was decided for reasons that are gone by now, the
-//! leader remembers as [`Decision`]s.
+//! Most derive from the current state. The leader keeps past reasons as [`Decision`]s.
 
 mod board;
 mod service;
@@ -15,42 +14,42 @@ use bramble_cluster::{ClusterState, NodeId, Slot, Task, TaskCause, Timestamp};
 pub use self::{board::why_board, service::why_service, task::why_task};
 use crate::plan::{Reason, Subject};
 
-/// How long after a board was lost its tasks have places elsewhere.
+/// The window after a node's failure in which task moves are attributed to it.
 const SOON: Duration = Duration::from_secs(5);
 
-/// Why something is as it is.
+/// An explanation of an object's state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Explanation {
-    /// What people call it: `web`, `web.2`, `pi-1`.
+    /// The display name: `web`, `web.2`, `pi-1`.
     pub name: String,
     /// The answer, in one sentence.
     pub answer: String,
-    /// Whether it is as people want it.
+    /// Whether the object is in its desired state.
     pub is_fine: bool,
-    /// What the answer follows from, the most telling first.
+    /// The supporting facts, most relevant first.
     pub facts: Vec<Fact>,
 }
 
-/// Something that an answer follows from.
+/// A fact that supports an explanation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Fact {
-    /// The task or the board that it is about.
+    /// The task or the node that it is about.
     pub about: String,
-    /// What is so, without its subject: `is drained`.
+    /// The statement without its subject: `is drained`.
     pub text: String,
 }
 
 /// What the leader decided, and why.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
-    /// When.
+    /// The time of the decision.
     pub at: Timestamp,
-    /// Why.
+    /// The reason.
     pub reason: Reason,
 }
 
 impl Decision {
-    /// Whether it helps to explain something. What became of a task concerns the board that it left, too.
+    /// Whether it is relevant to a subject. A task's move also concerns the node that it left.
     pub fn concerns(&self, subject: Subject, state: &ClusterState) -> bool {
         if self.reason.subject == subject {
             return true;
@@ -75,7 +74,7 @@ impl Decision {
         }
     }
 
-    /// Whether what became of a node made a task leave it.
+    /// Whether this decision about a node caused a task to leave it.
     fn has_moved(&self, task: &Task, node: NodeId, state: &ClusterState) -> bool {
         task.cause == TaskCause::Moved
             && self.at <= task.created_at
@@ -95,7 +94,7 @@ fn tasks(state: &ClusterState, subject: Subject) -> impl Iterator<Item = &Task> 
     of_service.map(AsRef::as_ref).chain(task)
 }
 
-/// What people call a task: `web.2`, or `web` if each board has one.
+/// A task's display name: `web.2`, or `web` for a global service.
 fn called(task: &Task) -> String {
     match task.slot {
         Slot::Replica(number) => format!("{}.{number}", task.service_name),

@@ -1,5 +1,4 @@
-//! A cluster in miniature for the unit tests: a state, what the leader hears, and boards that do at
-//! once what they are told.
+//! A minimal cluster for unit tests: a state, session data and nodes that act instantly.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,7 +24,7 @@ pub(crate) struct World {
     pub(crate) state: ClusterState,
     pub(crate) heard: Heard,
     pub(crate) now: Timestamp,
-    /// Each of its plans is held against one that is made anew.
+    /// Each of its plans is compared with a fresh one.
     planner: Planner,
 }
 
@@ -53,7 +52,7 @@ pub(crate) fn status(state: TaskState, since: Timestamp) -> TaskStatus {
 }
 
 impl World {
-    /// Boards `pi-1` to `pi-<count>`, ready and settled; the first leads.
+    /// Nodes `pi-1` to `pi-<count>`, ready and settled; the first leads.
     pub(crate) fn new(count: u128) -> Self {
         let now = Timestamp::from_millis(1_000_000);
         let mut world = Self {
@@ -135,7 +134,7 @@ impl World {
         panic!("the plan does not converge: {:?}", self.plan());
     }
 
-    /// The boards that are heard of do what they are told; whether they did anything.
+    /// Has the connected nodes execute their assignments. Returns whether any acted.
     pub(crate) fn work(&mut self) -> bool {
         let mut did = false;
         for node in self.present() {
@@ -158,7 +157,7 @@ impl World {
         panic!("the cluster does not settle");
     }
 
-    /// Lets time pass; the boards that were heard of go on being heard of.
+    /// Advances time while connected nodes keep sending heartbeats.
     pub(crate) fn pass(&mut self, duration: Duration) {
         let present = self.present();
         self.now = self.now + duration;
@@ -169,7 +168,7 @@ impl World {
         }
     }
 
-    /// Lets time pass in small steps, living in between.
+    /// Advances time in small steps, converging after each.
     pub(crate) fn live_for(&mut self, duration: Duration) {
         let end = self.now + duration;
         while self.now < end {
@@ -183,7 +182,7 @@ impl World {
         self.heard.contacts.insert(id(number), contact);
     }
 
-    /// Cuts a board off and waits until it is down.
+    /// Cuts a node off and waits until it is down.
     pub(crate) fn lose(&mut self, number: u128) {
         if let Some(contact) = self.heard.contacts.get_mut(&id(number)) {
             contact.is_connected = false;
@@ -256,14 +255,14 @@ impl World {
         claims
     }
 
-    /// The tasks of the service that have not ended, as the boards see it.
+    /// The tasks of the service that have not ended, as the nodes see it.
     pub(crate) fn alive(&self, id: ServiceId) -> Vec<Arc<Task>> {
         let tasks = self.state.tasks_of(id);
         let alive = tasks.filter(|task| task.node.is_some() && !task.status.state.is_terminal());
         alive.cloned().collect()
     }
 
-    /// How many running claims of the service each board has, from `pi-1` on.
+    /// How many running claims of the service each node has, from `pi-1` on.
     pub(crate) fn spread(&self, id: ServiceId) -> Vec<usize> {
         let claims = self.claims(id);
         let running = |node: NodeId| {
@@ -288,7 +287,7 @@ impl World {
     }
 }
 
-/// Board `pi-<number>`: 4 cores, 1 GiB.
+/// Node `pi-<number>`: 4 cores, 1 GiB.
 pub(crate) fn admission(number: u128) -> NodeAdmission {
     NodeAdmission {
         id: id(number),

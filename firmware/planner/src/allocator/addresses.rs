@@ -1,4 +1,4 @@
-//! The addresses that nobody has.
+//! Allocation of free addresses.
 
 use std::{
     cell::OnceCell,
@@ -11,10 +11,10 @@ use bramble_cluster::{
     TaskId, TaskSpec, limits,
 };
 
-/// How many addresses in a row are looked at before a network counts as full. More than any IPv4
-/// network here has.
+/// The number of addresses probed before a network counts as full. It exceeds the size of any IPv4
+/// network here.
 const LOOKS: u64 = 1 << 20;
-/// The option of a home's network that names the boards' interface to it, as Docker has it.
+/// Docker's option for the parent interface of a macvlan or ipvlan network.
 const PARENT_OPTION: &str = "parent";
 
 /// Where the search for a free address starts.
@@ -44,14 +44,14 @@ impl Seed<'_> {
     }
 }
 
-/// Gives each address once, also within a plan.
+/// Allocates unique addresses, including within one plan.
 #[derive(Debug)]
 pub(crate) struct Addresses<'a> {
     state: &'a ClusterState,
     ingress: Option<&'a Network>,
-    /// Those that this plan gave away.
+    /// The addresses allocated by this plan.
     taken: BTreeSet<Address>,
-    /// Where a search has found nothing: the next one would look at as many in vain.
+    /// Exhausted subnets, cached to avoid repeating the search.
     full: BTreeSet<Subnet>,
     /// The fixed addresses of all services, which nothing else may get.
     fixed: OnceCell<BTreeSet<IpAddr>>,
@@ -73,10 +73,11 @@ impl<'a> Addresses<'a> {
         }
     }
 
-    /// The addresses of a task that gets a board: one of each family on each network that it
-    /// names, and on the ingress network. Says why if there is none left.
+    /// Allocates a task's addresses: one per family on each of its networks and the ingress
+    /// network. Fails with a reason if one is exhausted.
     pub(crate) fn for_task(&mut self, spec: &TaskSpec, id: TaskId) -> Result<Vec<Address>, String> {
-        // There is none while a board is there that knows no networks; tasks share their boards' then.
+        // There is no ingress network while a live node lacks network support. Tasks then use the
+        // host's.
         let Some(ingress) = self.ingress else { return Ok(Vec::new()) };
         if spec.network() != ContainerNetwork::Own {
             return Ok(Vec::new());
@@ -113,8 +114,8 @@ impl<'a> Addresses<'a> {
         is_free.then_some(address).ok_or_else(|| fixed_address_in_use(address.ip))
     }
 
-    /// An address of a network's subnet that nobody has, and that nobody had a moment ago: the search begins at
-    /// a place that differs by `seed`.
+    /// Allocates a free address. The search starts at an offset derived from `seed`, which avoids
+    /// immediate reuse.
     pub(crate) fn choose(
         &mut self,
         network: &Network,
@@ -126,7 +127,7 @@ impl<'a> Addresses<'a> {
         }
         let range = network.asked(subnet).and_then(|asked| asked.range).unwrap_or(subnet);
         let last = subnet.address(subnet.size() - 1);
-        // On the home's network the boards have addresses, too.
+        // On the LAN, the nodes' own addresses are taken too.
         let is_home = network.spec.driver.is_home();
         let nodes = is_home.then(|| self.state.nodes().values()).into_iter().flatten();
         let boards = nodes.flat_map(|node| &node.description.addresses).map(SocketAddr::ip);
@@ -152,7 +153,7 @@ impl<'a> Addresses<'a> {
                 && !self.state.is_taken(address)
                 && self.taken.insert(*address)
         };
-        // Of IPv6 addresses the first ones are enough, and short.
+        // For IPv6, the lowest addresses suffice and are short.
         let size = if subnet.is_ipv4() { range.size() } else { range.size().min(LOOKS) };
         let start = seed.start(size, !is_home && !network.spec.is_ingress);
         let places = (0..size.min(LOOKS)).map(|step| (start + step) % size);
@@ -165,12 +166,12 @@ impl<'a> Addresses<'a> {
     }
 }
 
-/// How many of the ingress network's first addresses are those of boards, by their numbers.
+/// The number of leading ingress addresses reserved for nodes, indexed by node number.
 pub(crate) fn places_of_boards(ingress: Subnet) -> u64 {
     (ingress.size() / 4).min(limits::NODE_NUMBER.into())
 }
 
-/// Says that a network has no address left.
+/// The error message for an exhausted network.
 pub(crate) fn full(network: &Network) -> String {
     let asked = network.spec.subnets.first().and_then(|asked| asked.range);
     match asked.or_else(|| network.subnets.first().copied()) {
@@ -181,7 +182,7 @@ pub(crate) fn full(network: &Network) -> String {
     }
 }
 
-/// Whether a task reaches the world by a network of the mesh that it names.
+/// Whether one of a task's explicit overlay networks provides egress.
 fn has_named_way_out(state: &ClusterState, task: &Task) -> bool {
     let mut networks = task.addresses.iter().filter_map(|it| state.networks().get(&it.network));
     networks.any(|network| {
@@ -190,7 +191,7 @@ fn has_named_way_out(state: &ClusterState, task: &Task) -> bool {
     })
 }
 
-/// A task's places on networks of the home, as its board needs to know them.
+/// A task's macvlan and ipvlan attachments.
 pub(crate) fn home_places(state: &ClusterState, task: &Task) -> Vec<HomePlace> {
     let mut needs_way_out = !has_named_way_out(state, task);
     let mut places = Vec::new();
@@ -213,7 +214,7 @@ pub(crate) fn home_places(state: &ClusterState, task: &Task) -> Vec<HomePlace> {
     places
 }
 
-/// A guest's places, as its board and the others need to know them.
+/// A standalone container's network attachments.
 pub(crate) fn guest_places(state: &ClusterState, guest: &Guest) -> Vec<Attachment> {
     let place = |address: &Address| {
         let network = state.networks().get(&address.network)?;
@@ -223,7 +224,7 @@ pub(crate) fn guest_places(state: &ClusterState, guest: &Guest) -> Vec<Attachmen
     guest.addresses.iter().filter_map(place).collect()
 }
 
-/// A task's places on networks of the mesh, as its board needs to know them.
+/// A task's overlay attachments.
 pub(crate) fn attachments(state: &ClusterState, task: &Task) -> Vec<Attachment> {
     let place = |address: &Address| {
         let network = state.networks().get(&address.network)?;
@@ -231,8 +232,8 @@ pub(crate) fn attachments(state: &ClusterState, task: &Task) -> Vec<Attachment> 
         if network.spec.driver.is_home() {
             return None;
         }
-        // By the ingress network, unless all that the task names are internal or the home's. That one has
-        // no IPv6.
+        // Egress uses the ingress network, unless all the task's networks are internal or on the
+        // LAN. The ingress network has no IPv6.
         let has_way_out = match network.spec.is_ingress {
             true => task.addresses.len() == 1 || has_named_way_out(state, task),
             false => address.ip.is_ipv6() && !network.spec.is_internal,

@@ -42,7 +42,7 @@ fn on(name: &str, replicas: u32, networks: &[&str]) -> bramble_cluster::ServiceS
 }
 
 #[test]
-fn boards_have_numbers_and_the_cluster_an_ingress_network_from_the_start() {
+fn nodes_have_numbers_and_the_cluster_an_ingress_network_from_the_start() {
     let world = World::new(3);
     let numbers: Vec<u16> = world.state.nodes().values().map(|node| node.number).collect();
     assert_eq!(numbers, [1, 2, 3]);
@@ -55,7 +55,7 @@ fn boards_have_numbers_and_the_cluster_an_ingress_network_from_the_start() {
 }
 
 #[test]
-fn a_network_gets_addresses_that_no_board_and_no_other_network_has() {
+fn a_network_gets_addresses_that_no_node_and_no_other_network_has() {
     let mut world = World::new(1);
     let mut description = world.state.node(crate::world::id(1)).unwrap().description.clone();
     description.networks = vec![subnet("10.229.0.0/23")];
@@ -176,7 +176,7 @@ fn a_port_without_a_number_gets_one_that_stays() {
 }
 
 #[test]
-fn a_task_that_is_to_stop_serves_nobody_new() {
+fn a_stopping_task_gets_no_new_connections() {
     let mut world = World::new(1);
     let id = world.create(spec("web", 1));
     world.live();
@@ -187,7 +187,7 @@ fn a_task_that_is_to_stop_serves_nobody_new() {
 }
 
 #[test]
-fn a_task_at_home_has_an_address_of_the_range_and_leaves_by_the_router() {
+fn a_lan_task_gets_an_address_in_the_range_and_the_lan_gateway() {
     let mut world = World::new(2);
     let spec = NetworkSpec {
         name: "home".to_owned(),
@@ -220,14 +220,14 @@ fn a_task_at_home_has_an_address_of_the_range_and_leaves_by_the_router() {
         let [place] = task.home_places.as_slice() else { panic!("one place: {task:?}") };
         ips.insert(place.ip.to_string());
         assert_eq!((place.network, place.parent.as_str()), (home, "eth0"));
-        // The way out is one: by the home's router, or by a network of the mesh that it names.
+        // There is exactly one default route: through the LAN gateway or an overlay network.
         let is_alone = task.service_name == "alone";
         assert_eq!(place.gateway, is_alone.then(|| [192, 168, 1, 1].into()));
         assert_eq!(task.attachments.len(), if is_alone { 1 } else { 2 });
         assert_eq!(task.attachments.iter().any(|it| it.has_way_out), !is_alone);
     }
     assert_eq!(ips, (192..196).map(|last| format!("192.168.1.{last}")).collect());
-    // The mesh does not know them; names do.
+    // These addresses appear in DNS but not in the mesh.
     let services = world.state.services().values();
     let mut virtual_ones = services.flat_map(|service| &service.endpoint.addresses);
     assert!(virtual_ones.all(|address| address.network != home));
@@ -267,7 +267,7 @@ fn a_network_with_ipv6_has_addresses_of_both_families() {
     assert!(back.contains(endpoint.addresses[1].ip) && seen.insert(endpoint.addresses[1]));
 }
 
-/// A container of a board's own that wants to be on the network 101.
+/// Attaches a standalone container to network 101.
 fn invite(world: &mut World, number: u128, board: u128) {
     let names = vec![format!("own-{number}")];
     let places = vec![GuestPlace { network: NetworkId::from_random(101), names, ips: Vec::new() }];
@@ -287,7 +287,7 @@ fn open_network(world: &mut World, subnet: &str) {
 }
 
 #[test]
-fn a_container_of_a_boards_own_has_an_address_until_its_board_is_lost_for_a_day() {
+fn a_standalone_container_keeps_its_address_until_its_node_is_down_for_a_day() {
     let mut world = World::new(2);
     open_network(&mut world, "10.9.0.0/24");
     world.create(on("web", 3, &["shop"]));
@@ -308,7 +308,7 @@ fn a_container_of_a_boards_own_has_an_address_until_its_board_is_lost_for_a_day(
 }
 
 #[test]
-fn a_container_hears_that_a_network_is_full() {
+fn a_full_network_is_reported_to_the_container() {
     let mut world = World::new(1);
     open_network(&mut world, "10.9.0.0/29");
     for number in 1..=6 {

@@ -39,9 +39,9 @@ fn an_assignment_is_all_that_a_node_should_run_and_nothing_else() {
     }
 }
 
-/// What fifty boards with forty tasks each are told when one task takes another's place.
+/// Measures the deltas sent to 50 nodes with 40 tasks each when one task is replaced.
 #[test]
-fn a_changed_task_costs_each_board_less_than_a_kilobyte() {
+fn a_changed_task_costs_each_node_less_than_a_kilobyte() {
     let mut world = World::new(50);
     for service in 0..20 {
         world.create(spec(&format!("service-{service}"), 100));
@@ -83,7 +83,7 @@ fn ended_tasks_stay_so_that_their_logs_can_be_read() {
 }
 
 #[test]
-fn a_name_means_the_image_named_last_and_its_holders_are_told_to_who_fetches() {
+fn a_name_resolves_to_the_last_tagged_image_and_lists_its_holders() {
     let mut world = World::new(3);
     let address = "192.0.2.3:7420".parse().unwrap();
     let description = NodeDescription { addresses: vec![address], ..admission(3).description };
@@ -126,7 +126,7 @@ fn holders_that_are_down_are_not_named() {
 }
 
 #[test]
-fn an_image_that_no_board_has_is_fetched_by_one_and_taken_from_there_by_the_others() {
+fn an_image_that_no_node_has_is_fetched_by_one_and_taken_from_there_by_the_others() {
     let mut world = World::new(3);
     let mut wanted = spec("web", 3);
     Arc::make_mut(&mut wanted.task).container.image.digest = Some(Digest::from_bytes([7; 32]));
@@ -166,7 +166,7 @@ fn a_log_in_at_a_registry_is_given_to_the_one_board_that_pulls() {
 }
 
 #[test]
-fn all_boards_know_what_a_service_runs_and_would_go_back_to() {
+fn the_map_lists_current_and_rollback_images() {
     let mut world = World::new(2);
     let [first, second] = [1, 2].map(|byte| Digest::from_bytes([byte; 32]));
     let service = world.create(spec("web", 1));
@@ -180,7 +180,7 @@ fn all_boards_know_what_a_service_runs_and_would_go_back_to() {
 
 proptest::proptest! {
     #[test]
-    fn a_running_task_that_reloads_is_told_the_newest_secret_and_nobody_else_any(
+    fn only_reloading_tasks_get_the_latest_secret_while_running(
         contents in proptest::collection::vec(0_u8..3, 1..6),
         reloads: bool,
     ) {

@@ -150,7 +150,7 @@ proptest! {
     }
 
     #[test]
-    fn a_kept_planner_plans_as_a_new_one_whatever_it_missed_or_was_not_carried_out(
+    fn incremental_plans_match_fresh_ones_despite_skipped_states_and_plans(
         happenings in prop::collection::vec((happening(), 0u8..4), 1..60)
     ) {
         let (mut world, mut kept) = (World::new(5), Planner::default());
@@ -166,7 +166,7 @@ proptest! {
     }
 
     #[test]
-    fn after_whatever_happened_a_healed_cluster_runs_what_is_wanted_and_is_at_peace(
+    fn a_healed_cluster_converges_to_the_desired_state(
         happenings in prop::collection::vec(happening(), 1..60)
     ) {
         let mut world = World::new(5);
@@ -224,7 +224,7 @@ fn a_plan_is_never_longer_than_an_entry_may_be() {
 }
 
 #[test]
-fn tasks_beyond_the_limit_are_not_planned_and_it_is_said_why() {
+fn the_task_limit_stops_planning_with_a_reason() {
     let mut world = World::new(2);
     for index in 0..=limits::TASKS / usize::try_from(limits::REPLICAS).unwrap() {
         let mut spec = spec(&format!("s{index}"), limits::REPLICAS);

@@ -46,7 +46,7 @@ fn a_lone_board_founds_after_the_whole_time() {
 }
 
 #[test]
-fn the_lowest_of_settled_seekers_founds_sooner() {
+fn the_lowest_id_bootstraps_early_once_discovery_is_quiet() {
     let neighbours = BTreeMap::from([(node(9_000), seeker(200)), (node(8_000), seeker(400))]);
     let ask = |elapsed| decide(node(7_000), &ClusterStatus::Seeking, elapsed, &neighbours);
     assert_eq!(ask(millis(1_999)), FoundingStep::Wait { until: SEEK_FOR });
@@ -54,7 +54,7 @@ fn the_lowest_of_settled_seekers_founds_sooner() {
 }
 
 #[test]
-fn a_seeker_heard_late_delays_the_founding_but_not_past_its_time() {
+fn a_late_peer_delays_bootstrap_up_to_the_deadline() {
     let ask = |heard| {
         let neighbours = BTreeMap::from([(node(9_000), seeker(heard))]);
         decide(node(7_000), &ClusterStatus::Seeking, millis(2_100), &neighbours)
@@ -64,7 +64,7 @@ fn a_seeker_heard_late_delays_the_founding_but_not_past_its_time() {
 }
 
 #[test]
-fn a_board_waits_for_lower_ids_but_not_for_ever() {
+fn a_node_waits_for_lower_ids_but_not_for_ever() {
     let neighbours = BTreeMap::from([(node(1), seeker(0)), (node(2), seeker(0))]);
     let ask = |elapsed| decide(node(7_000), &ClusterStatus::Seeking, elapsed, &neighbours);
     let until = FOUND_AFTER + PATIENCE * 2;
@@ -106,7 +106,7 @@ fn an_unused_cluster_dissolves_into_a_used_or_older_one_or_a_lower_id() {
 }
 
 #[test]
-fn a_refusal_never_makes_a_cluster_that_gives_way_hide_the_one_that_survives() {
+fn a_refusal_never_hides_the_surviving_cluster() {
     let mine = facts(5, 500, false);
     let survivor = Neighbour { refusals: 3, ..member(facts(4, 400, false)) };
     let neighbours =
@@ -155,10 +155,10 @@ fn three_boards_on_a_good_network_are_one_cluster_within_four_seconds() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(30))]
 
-    /// However messages are lost and late, boards started within a second end in one cluster, even
-    /// if two halves of them found clusters of their own first.
+    /// Despite loss and delay, nodes started within a second form one cluster, even if each half
+    /// bootstraps its own first.
     #[test]
-    fn boards_started_together_end_in_one_cluster(
+    fn nodes_started_together_end_in_one_cluster(
         seed in any::<u64>(),
         boards in 1..25usize,
         loss_percent in 0..40u64,
@@ -172,7 +172,7 @@ proptest! {
         prop_assert!(ether.is_one_cluster(), "{:#?}", ether);
     }
 
-    /// Both sides agree on who survives, whatever they know.
+    /// Both sides agree on the surviving cluster.
     #[test]
     fn of_two_clusters_exactly_one_survives(
         first in (0..3u128, 0..3u64, any::<bool>()),
@@ -184,7 +184,7 @@ proptest! {
         }
     }
 
-    /// Whatever is heard, a used cluster is never given up.
+    /// Holds for any set of neighbours.
     #[test]
     fn a_used_cluster_never_dissolves(
         others in proptest::collection::vec((0..9u128, 0..9u64, any::<bool>()), 0..9),

@@ -7,7 +7,7 @@ use crate::{
     world::{World, id, spec},
 };
 
-/// A new leader, `pi-1`, that has heard of nobody but itself; `pi-2` led before.
+/// `pi-1` has just replaced `pi-2` as leader and has no heartbeats from other nodes.
 fn deposed(boards: u128) -> World {
     let mut world = World::new(boards);
     world.heard.leading_since = world.now;
@@ -24,7 +24,7 @@ fn step_to(world: &mut World, instant: Timestamp) {
 }
 
 #[test]
-fn a_board_is_down_when_it_was_not_heard_of_for_long_enough_and_not_before() {
+fn a_node_is_down_exactly_at_the_heartbeat_timeout() {
     let mut world = World::new(2);
     let last_heard = world.now;
     world.heard.contacts.get_mut(&id(2)).unwrap().is_connected = false;
@@ -40,7 +40,7 @@ fn a_board_is_down_when_it_was_not_heard_of_for_long_enough_and_not_before() {
 }
 
 #[test]
-fn a_board_is_ready_again_as_soon_as_it_is_heard_of() {
+fn a_heartbeat_makes_a_node_ready_again() {
     let mut world = World::new(2);
     world.lose(2);
     world.settle();
@@ -52,7 +52,7 @@ fn a_board_is_ready_again_as_soon_as_it_is_heard_of() {
 }
 
 #[test]
-fn a_cut_session_alone_does_not_make_a_board_down() {
+fn a_cut_session_alone_does_not_make_a_node_down() {
     let mut world = World::new(2);
     world.heard.contacts.get_mut(&id(2)).unwrap().is_connected = false;
     world.pass(HEARTBEAT);
@@ -60,7 +60,7 @@ fn a_cut_session_alone_does_not_make_a_board_down() {
 }
 
 #[test]
-fn a_new_leader_suspects_the_former_leaders_board_first() {
+fn a_new_leader_suspects_the_former_leaders_node_first() {
     let mut world = deposed(3);
     let start = world.now;
     step_to(&mut world, start + SUSPECT_AFTER - Duration::from_millis(1));
@@ -75,7 +75,7 @@ fn a_new_leader_suspects_the_former_leaders_board_first() {
 }
 
 #[test]
-fn the_former_leaders_board_is_not_suspected_once_it_made_contact() {
+fn the_former_leaders_node_is_not_suspected_once_it_made_contact() {
     let mut world = deposed(3);
     world.now = world.now + HEARTBEAT;
     world.hear(2);
@@ -85,7 +85,7 @@ fn the_former_leaders_board_is_not_suspected_once_it_made_contact() {
 }
 
 #[test]
-fn what_was_heard_before_this_leadership_does_not_count() {
+fn heartbeats_from_an_earlier_term_are_ignored() {
     let mut world = deposed(2);
     world.hear(2);
     world.heard.contacts.get_mut(&id(2)).unwrap().last_heard =
@@ -96,7 +96,7 @@ fn what_was_heard_before_this_leadership_does_not_count() {
 }
 
 #[test]
-fn a_board_without_a_session_yet_is_not_called_down() {
+fn a_node_without_a_session_yet_is_not_called_down() {
     let mut world = World::new(1);
     world.apply(vec![bramble_cluster::Command::AdmitNode(Box::new(crate::world::admission(2)))]);
     world.pass(LEADER_GRACE * 10);
@@ -105,7 +105,7 @@ fn a_board_without_a_session_yet_is_not_called_down() {
 }
 
 #[test]
-fn the_leader_never_calls_its_own_board_down() {
+fn the_leader_never_calls_its_own_node_down() {
     let mut world = World::new(2);
     world.lose(1);
     world.settle();
@@ -113,7 +113,7 @@ fn the_leader_never_calls_its_own_board_down() {
 }
 
 #[test]
-fn what_must_not_run_twice_waits_until_a_suspected_board_has_stopped_it() {
+fn exclusive_tasks_wait_until_a_suspected_node_has_stopped_them() {
     let mut world = World::new(2);
     let mut once = spec("once", 1);
     std::sync::Arc::make_mut(&mut once.task).on_partition = OnPartition::Stop;

@@ -18,7 +18,7 @@ fn remove(world: &mut World, number: u128) {
 }
 
 #[test]
-fn one_votes_of_one_or_two_three_from_three_five_from_seven() {
+fn the_voter_count_follows_the_cluster_size() {
     for (boards, voters) in [(1, 1), (2, 1), (3, 3), (4, 3), (6, 3), (7, 5), (9, 5)] {
         let world = World::new(boards);
         assert_eq!(world.heard.voters.len(), voters, "of {boards}");
@@ -27,7 +27,7 @@ fn one_votes_of_one_or_two_three_from_three_five_from_seven() {
 }
 
 #[test]
-fn roles_follow_who_votes() {
+fn roles_follow_the_voter_set() {
     let world = World::new(4);
     for node in world.state.nodes().values() {
         let is_voter = world.heard.voters.contains(&node.id);
@@ -50,7 +50,7 @@ fn a_voter_that_is_down_is_replaced_once_and_not_put_back() {
 }
 
 #[test]
-fn dead_boards_are_no_reason_for_more_voters_than_the_live_ones_can_be() {
+fn dead_nodes_do_not_raise_the_voter_count() {
     let mut world = World::new(7);
     for number in [7, 6, 5, 4] {
         world.lose(number);
@@ -73,7 +73,7 @@ fn dead_boards_are_no_reason_for_more_voters_than_the_live_ones_can_be() {
 }
 
 #[test]
-fn a_voter_that_is_down_keeps_its_vote_while_there_is_nobody_else() {
+fn a_down_voter_stays_without_a_replacement() {
     let mut world = World::new(3);
     world.lose(2);
     world.settle();
@@ -92,14 +92,14 @@ fn a_cluster_grows_to_three_voters_only_when_three_are_there() {
 }
 
 #[test]
-fn a_cluster_shrinks_to_one_voter_when_boards_are_removed() {
+fn a_cluster_shrinks_to_one_voter_when_nodes_are_removed() {
     let mut world = World::new(3);
     remove(&mut world, 3);
     assert_eq!(world.heard.voters, ids(&[1]));
 }
 
 #[test]
-fn nobody_is_voted_in_or_out_while_that_would_lose_the_quorum() {
+fn membership_changes_never_lose_quorum() {
     let mut world = World::new(3);
     world.lose(2);
     world.lose(3);
@@ -165,7 +165,7 @@ fn voters_do_not_change_for_no_reason() {
 }
 
 #[test]
-fn a_board_that_leaves_hands_its_vote_to_another_while_it_is_still_there() {
+fn a_node_that_leaves_hands_its_vote_to_another_while_it_is_still_there() {
     let mut world = World::new(2);
     world.apply(vec![Command::LetNodeGo { id: id(1) }]);
     assert_eq!(world.step().voters, Some(ids(&[2])));
@@ -183,7 +183,7 @@ fn a_board_that_leaves_hands_its_vote_to_another_while_it_is_still_there() {
 }
 
 #[test]
-fn without_knowing_who_votes_nothing_is_changed() {
+fn an_unknown_voter_set_is_left_unchanged() {
     let mut world = World::new(3);
     world.heard.voters.clear();
     assert!(world.plan().is_empty());

@@ -1,11 +1,11 @@
-//! What the leader is told of one task: where it is, if the cluster does not know that yet.
+//! Reports task states that the cluster has not recorded yet.
 
 use bramble_cluster::{AssignedTask, DesiredState, TaskReport, TaskState, TaskStatus, Timestamp};
 
 use super::{Health, ObservedTask, Phase, Planning, REPORT_AGAIN_AFTER, StopReason};
 
 impl Planning<'_> {
-    /// Plans the report of an ordered task, or when to repeat it.
+    /// Plans an assigned task's report or its retry.
     pub(super) fn report(&mut self, order: &AssignedTask, task: &ObservedTask) {
         let Some(status) = status(order, task, self.now) else { return };
         if status.state <= order.status.state {
@@ -23,7 +23,7 @@ impl Planning<'_> {
     }
 }
 
-/// Where a task is by what this board knows; `None` if the board has nothing to say of it.
+/// A task's locally observed status; `None` if there is nothing to report.
 fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<TaskStatus> {
     if order.status.state.is_terminal() {
         return None;
@@ -56,7 +56,7 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
         Phase::Running { pid, started_at } | Phase::Stopping { pid, started_at, .. } => {
             let running = match task.health {
                 Health::Untested => plain(TaskState::Running, *started_at, "started"),
-                // What comes after counts from when it worked.
+                // Later timers count from when it became healthy.
                 Health::Healthy => plain(TaskState::Running, now, "started"),
                 Health::Starting | Health::Unhealthy { .. } => {
                     plain(TaskState::Starting, *started_at, "waiting for the health check to pass")
@@ -83,8 +83,8 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
     })
 }
 
-/// How a container's end counts. One that its board ended unasked has not failed: another takes its
-/// place whatever its restart policy says.
+/// Maps a container's exit to a task state. A stop initiated by the node is not a failure, and the
+/// task is replaced regardless of its restart policy.
 fn ending(
     exit_code: i32,
     is_out_of_memory: bool,

@@ -12,21 +12,21 @@ use super::{
 };
 use crate::timing::{CUT_OFF_AFTER, CUT_OFF_KILL_AFTER};
 
-/// Where a task should get to, as far as this board is concerned.
+/// A task's target state on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Goal {
     /// It runs, or has run.
     Run,
-    /// What has started runs on; nothing else starts yet.
+    /// It keeps running if started, but does not start.
     Wait,
-    /// It does not run; what is left of it stays, for its log.
+    /// It is stopped but kept for its log.
     End,
-    /// Nothing is left of it.
+    /// It is removed.
     Go,
 }
 
 impl Planning<'_> {
-    /// Plans the next step of a task that was ordered, or that nobody orders any more.
+    /// Plans the next step of a task, whether or not it is still assigned.
     pub(super) fn step(&mut self, id: TaskId, order: Option<&AssignedTask>, task: &ObservedTask) {
         let spec = order.map(|order| &*order.spec).or(task.spec.as_deref());
         let goal = self.goal(order, task);
@@ -55,11 +55,12 @@ impl Planning<'_> {
 
     fn goal(&self, order: Option<&AssignedTask>, task: &ObservedTask) -> Goal {
         let Some(order) = order else {
-            // It may come from a leader of the past, to a daemon that does not remember a newer one.
+            // The assignment may come from a deposed leader, which a restarted daemon cannot
+            // detect.
             return if self.is_cut_off() { Goal::Wait } else { Goal::Go };
         };
-        // What the cluster counts as ended has perhaps been replaced already; what it saw start and is
-        // gone from here was lost, and a task runs only once.
+        // A task that the cluster considers terminal may have been replaced. One that started and
+        // has no container was lost, and a task runs only once.
         let has_ended = order.status.state.is_terminal();
         let is_lost = order.status.state >= TaskState::Starting && task.phase == Phase::Nothing;
         if order.desired != DesiredState::Running || has_ended || is_lost {
@@ -74,8 +75,8 @@ impl Planning<'_> {
         }
     }
 
-    /// Plans what needs no word of the leader: a stop that was begun is ended, and tasks that must
-    /// not run twice stop when the board is cut off.
+    /// Plans the steps that need no leader: completing a stop, and stopping `on_partition: stop`
+    /// tasks during a partition.
     pub(super) fn stop_if_cut_off(&mut self, id: TaskId, spec: Option<&TaskSpec>, phase: &Phase) {
         let is_bound = spec.is_some_and(|spec| spec.on_partition == OnPartition::Stop);
         match phase {
@@ -105,12 +106,12 @@ impl Planning<'_> {
         self.now >= self.cut_off_at()
     }
 
-    /// When the board counts itself as cut off, if it is not confirmed again before.
+    /// When the node counts itself as cut off, if it is not confirmed again before.
     fn cut_off_at(&self) -> Timestamp {
         self.observed.confirmed_at.map_or(self.now, |confirmed_at| confirmed_at + CUT_OFF_AFTER)
     }
 
-    /// When a task that must not run twice is killed, if the board is not confirmed again before.
+    /// When a task that must not run twice is killed, if the node is not confirmed again before.
     fn kill_at(&self, begun_at: Timestamp) -> Timestamp {
         const PATIENCE: Duration =
             CUT_OFF_KILL_AFTER.checked_sub(CUT_OFF_AFTER).expect("the kill comes after the signal");

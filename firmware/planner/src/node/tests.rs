@@ -59,7 +59,7 @@ fn assignment(tasks: Vec<AssignedTask>) -> Assignment {
     }
 }
 
-/// A board in touch with its leader that knows this much of task 1.
+/// A node in touch with its leader that knows this much of task 1.
 fn observed(phase: Phase) -> Observed {
     let task =
         ObservedTask { phase, spec: Some(spec(OnPartition::Keep)), ..ObservedTask::default() };
@@ -132,7 +132,7 @@ fn a_wanted_task_is_prepared_then_started_and_then_left_alone() {
 }
 
 #[test]
-fn an_unwanted_task_stops_and_what_is_left_stays() {
+fn an_unwanted_task_stops_and_keeps_its_container() {
     for desired in [DesiredState::Shutdown, DesiredState::Remove] {
         let plan = |phase| actions(Some(order(1, desired, TaskState::Running)), phase);
         assert_eq!(plan(Phase::Preparing { since: NOW }), [NodeAction::Remove(id(1))]);
@@ -145,7 +145,7 @@ fn an_unwanted_task_stops_and_what_is_left_stays() {
 }
 
 #[test]
-fn a_task_that_the_assignment_does_not_name_stops_and_goes() {
+fn an_unassigned_task_is_stopped_and_removed() {
     let plan = |phase| actions(None, phase);
     assert_eq!(plan(running()), [signal(StopReason::Ordered)]);
     for phase in all_phases() {
@@ -220,7 +220,7 @@ fn an_interrupted_preparation_begins_again() {
 }
 
 #[test]
-fn endings_are_told_apart() {
+fn exits_map_to_task_states() {
     let report = |phase, desired| {
         let assignment = assignment(vec![order(1, desired, TaskState::Running)]);
         let mut plan = plan_node(&assignment, &observed(phase), NOW);
@@ -258,7 +258,7 @@ fn a_task_that_cannot_be_prepared_is_rejected() {
 }
 
 #[test]
-fn what_the_cluster_knows_or_is_past_is_not_reported() {
+fn already_recorded_states_are_not_reported() {
     for state in [TaskState::Running, TaskState::Complete] {
         let assignment = assignment(vec![order(1, DesiredState::Running, state)]);
         for phase in [Phase::Preparing { since: NOW }, Phase::Starting { since: NOW }, running()] {
@@ -291,7 +291,7 @@ fn the_agent_is_woken_to_repeat_a_report_that_was_lost() {
 }
 
 #[test]
-fn a_board_cut_off_from_the_quorum_starts_nothing_new() {
+fn a_node_cut_off_from_the_quorum_starts_nothing_new() {
     let assignment = assignment(vec![order(1, DesiredState::Running, TaskState::Assigned)]);
     for phase in [Phase::Nothing, Phase::Prepared { since: NOW }] {
         let plan = |now| plan_node(&assignment, &observed(phase.clone()), now).actions.len();
@@ -301,14 +301,14 @@ fn a_board_cut_off_from_the_quorum_starts_nothing_new() {
 }
 
 #[test]
-fn a_board_cut_off_from_the_quorum_keeps_what_may_run_twice() {
+fn a_partitioned_node_keeps_ordinary_tasks() {
     let assignment = assignment(vec![order(1, DesiredState::Running, TaskState::Running)]);
     let plan = plan_node(&assignment, &observed(running()), NOW + Duration::from_secs(3_600));
     assert_eq!(plan, NodePlan::default());
 }
 
 #[test]
-fn a_board_cut_off_from_the_quorum_stops_what_must_not_run_twice() {
+fn a_partitioned_node_stops_exclusive_tasks() {
     let assignment = assignment(vec![bound_order(TaskState::Running)]);
     let plan = |phase, now| plan_node(&assignment, &bound(observed(phase), Some(NOW)), now);
     let cut_off = NOW + CUT_OFF_AFTER;
@@ -329,10 +329,10 @@ fn a_board_cut_off_from_the_quorum_stops_what_must_not_run_twice() {
     assert_eq!(plan(Phase::Starting { since: NOW }, killed).actions, [kill(StopReason::CutOff)]);
 }
 
-/// A daemon without memory that took such an assignment from a leader of the past removed a task, and
-/// started it again on the word of the new one.
+/// Regression: a restarted daemon removed a task on a deposed leader's assignment, then started it
+/// again on the new leader's.
 #[test]
-fn a_board_that_is_cut_off_keeps_what_its_assignment_does_not_name() {
+fn a_partitioned_node_keeps_unassigned_tasks() {
     let plan = |phase, confirmed_at| {
         let observed = Observed { confirmed_at, ..observed(phase) };
         plan_node(&assignment(Vec::new()), &observed, NOW + CUT_OFF_AFTER).actions
@@ -348,7 +348,7 @@ fn a_board_that_is_cut_off_keeps_what_its_assignment_does_not_name() {
 }
 
 #[test]
-fn what_is_withheld_does_not_start_and_runs_on_if_it_has_started() {
+fn a_withheld_task_neither_starts_nor_stops() {
     let withheld = AssignedTask { is_withheld: true, ..bound_order(TaskState::Preparing) };
     for phase in all_phases() {
         assert_eq!(actions(Some(withheld.clone()), phase.clone()), [], "{phase:?}");
@@ -363,7 +363,7 @@ fn what_is_withheld_does_not_start_and_runs_on_if_it_has_started() {
 }
 
 #[test]
-fn a_stop_with_a_long_grace_period_is_cut_short_when_the_board_is_cut_off() {
+fn a_stop_with_a_long_grace_period_is_cut_short_when_the_node_is_cut_off() {
     let order = AssignedTask { desired: DesiredState::Shutdown, ..bound_order(TaskState::Running) };
     let killed = NOW + CUT_OFF_KILL_AFTER;
     let observed = bound(observed(stopping(None)), Some(NOW));
@@ -372,7 +372,7 @@ fn a_stop_with_a_long_grace_period_is_cut_short_when_the_board_is_cut_off() {
 }
 
 #[test]
-fn what_must_not_run_twice_stops_when_the_agent_does_not_know_the_quorum() {
+fn exclusive_tasks_stop_without_quorum_confirmation() {
     let observed = bound(observed(running()), None);
     let plan = plan_node(&Assignment::default(), &observed, NOW);
     assert_eq!(plan.actions, [signal(StopReason::CutOff)]);

@@ -1,4 +1,4 @@
-//! Global services: one task on every board that their constraints allow.
+//! Global services: one task on every node that their constraints allow.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::{
     view::{Board, Group, View},
 };
 
-/// Sees to the slots of a global service.
+/// Reconciles the slots of a global service.
 pub(super) fn reconcile<'a>(
     view: &View<'a>,
     service: &'a Service,
@@ -58,7 +58,7 @@ fn reconcile_slot<'a>(
     let Some(latest) = tasks.last() else { return };
     let claims: Vec<&Task> = tasks.iter().filter(|task| draft.is_claim(task)).copied().collect();
     if board.state != NodeState::Ready {
-        // What it runs there goes on when it returns, unless it should be another by then.
+        // The task continues when its node returns, unless it is outdated by then.
         for task in claims.iter().filter(|task| update::is_dirty(view, service, task)) {
             draft.withdraw(task);
         }
@@ -78,7 +78,7 @@ fn reconcile_slot<'a>(
     }
 }
 
-/// Whether the service has a slot on the board at all.
+/// Whether the service has a slot on the node at all.
 pub(super) fn is_wanted(service: &Service, board: &Board<'_>) -> bool {
     board.node.spec.availability != Availability::Drain
         && !board.node.has_left

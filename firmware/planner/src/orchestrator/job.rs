@@ -1,11 +1,11 @@
-//! Jobs: tasks that run to their end.
+//! Jobs: tasks that run to completion.
 //!
-//! A job *runs* once for each time that what its tasks run was changed, which `service update --force`
-//! does without changing anything else. A slot is done when its task has ended well, or will not be
-//! tried again; it keeps that task, and so is not filled again in this run.
+//! A job *runs* once per change of its task spec, including `service update --force`. A slot is
+//! done when its task has succeeded or will not be retried. It keeps that task and is not refilled
+//! in this run.
 //!
-//! A job with a schedule runs when that says so, and not when it is created or edited. A run that is due while the
-//! last one goes on begins when that has ended; of several that nobody could begin, one is made up for.
+//! A scheduled job runs only on its schedule, not when it is created or edited. A run that falls
+//! due during another starts after it. Several missed runs result in one.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::{
     volumes,
 };
 
-/// Sees to a job of so many slots, of which some are filled at a time.
+/// Reconciles a replicated job within its concurrency limit.
 pub(super) fn reconcile_replicated<'a>(
     view: &View<'a>,
     service: &'a Service,
@@ -38,7 +38,7 @@ pub(super) fn reconcile_replicated<'a>(
     replicated::reconcile(view, service, group, slots, draft);
 }
 
-/// Sees to a job with one slot on every board that its constraints allow.
+/// Reconciles a job with one slot on every eligible node.
 pub(super) fn reconcile_global<'a>(
     view: &View<'a>,
     service: &'a Service,
@@ -49,14 +49,14 @@ pub(super) fn reconcile_global<'a>(
     global::reconcile(view, service, group, draft);
 }
 
-/// Begins the run of a job that is due; whether it has a run at all by now.
+/// Starts a run if one is due. Returns whether the job has a current run.
 pub(super) fn has_begun(
     view: &View<'_>,
     service: &Service,
     group: &Group<'_>,
     draft: &mut Draft<'_>,
 ) -> bool {
-    // What makes no sense was refused with the specification.
+    // Validation has already rejected invalid schedules.
     let Ok(Some(schedule)) = Schedule::of(&service.spec.labels) else { return true };
     // Each run has its own counter. A task of this run with an older specification shows that the
     // job was edited since, which must not run it again: its tasks finish and get no successors.
@@ -92,7 +92,7 @@ pub(super) fn has_begun(
     run > 0 && !is_edited
 }
 
-/// What an earlier run left gives its slots to this one.
+/// Withdraws the tasks of earlier runs to free their slots.
 fn end_earlier_runs(service: &Service, group: &Group<'_>, draft: &mut Draft<'_>) {
     for task in group.tasks.iter().filter(|task| task.spec_version != service.spec_version) {
         if draft.is_claim(task) {

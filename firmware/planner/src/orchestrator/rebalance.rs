@@ -1,9 +1,9 @@
-//! Gentle balance: a board that came back or is new gets its share, one task at a time.
+//! Rebalancing: moves tasks to a new or returning node, one at a time.
 //!
-//! Only when nothing else is to be done, start-first, and with a cool-down. A move has to make the
-//! spread strictly better by the scheduler's own order (preferences, then tasks of the service, then
-//! tasks in all), so moving ends. A service of one replica that updates stop-first is never moved:
-//! no balance is worth a gap.
+//! Moves are start-first, have a cooldown and happen only when the plan is otherwise empty. Each
+//! must strictly improve the spread in the scheduler's order (preferences, the service's tasks, all
+//! tasks), so rebalancing terminates. A single stop-first replica is never moved, because that
+//! would cause downtime.
 
 use std::collections::BTreeSet;
 
@@ -20,8 +20,8 @@ use crate::{
     view::{Group, View, slot_name},
 };
 
-/// Moves one task to where there is less to do, if that is due. Nothing can be gained for the `balanced`
-/// services; those that are found so are added. Sidecars and their owners (`grouped`) are not moved.
+/// Moves one task to a less loaded node, if a move is due. `balanced` caches the services that
+/// cannot be improved. Sidecars and their owners (`grouped`) are not moved.
 pub(crate) fn improve<'a>(
     view: &View<'a>,
     grouped: &BTreeSet<ServiceId>,
@@ -97,7 +97,7 @@ fn is_calm(view: &View<'_>, draft: &mut Draft<'_>) -> bool {
     })
 }
 
-/// Whether a board has been there for long enough to be relied on.
+/// Whether a node has been ready long enough to receive tasks.
 fn is_rested(board: &crate::view::Board<'_>, draft: &mut Draft<'_>) -> bool {
     board.is_open()
         && board.node.status.state == NodeState::Ready
@@ -111,8 +111,8 @@ fn is_movable(view: &View<'_>, service: &Service) -> bool {
         && view.state.volumes().sources(service, &service.spec.task, Slot::Replica(1)).is_empty()
 }
 
-/// Where a task of a service would go, and for each board what is gained if it comes from there; `None` if
-/// nothing is.
+/// The destination for a service's task, and the gain for each source node; `None` if no move
+/// helps.
 fn gains(
     view: &View<'_>,
     service: &Service,

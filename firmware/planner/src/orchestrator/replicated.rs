@@ -1,4 +1,4 @@
-//! Replicated services: so many slots, numbered from 1, wherever they fit.
+//! Replicated services: a fixed number of slots, numbered from 1.
 
 use std::{
     cmp::Ordering,
@@ -14,7 +14,7 @@ use crate::{
     view::{Group, View, index_of},
 };
 
-/// Sees to the slots of a replicated service.
+/// Reconciles the slots of a replicated service.
 pub(super) fn reconcile<'a>(
     view: &View<'a>,
     service: &'a Service,
@@ -48,8 +48,8 @@ pub(super) fn reconcile<'a>(
     }
 }
 
-/// Takes the slots that go when the service is scaled down out of `slots`: first those that do not
-/// run, then always one from where most of them are, the highest number first.
+/// Removes the slots to scale away from `slots`: first those that are not running, then from the
+/// most loaded node, highest number first.
 fn surplus<'t, 'a>(
     view: &View<'a>,
     service: &Service,
@@ -92,7 +92,7 @@ fn surplus<'t, 'a>(
     victims
 }
 
-/// The board on which a slot's newest claim runs, if it does.
+/// The node on which a slot's newest claim runs, if it does.
 fn runs_on(view: &View<'_>, tasks: &[&Task]) -> Option<usize> {
     let claim = tasks.iter().rev().find(|task| task.desired == DesiredState::Running)?;
     index_of(&view.boards, claim.node.filter(|_| claim.status.state == TaskState::Running)?)

@@ -1,4 +1,4 @@
-//! What follows a task that ended by itself.
+//! Applies the restart policy to exited tasks.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use crate::{
     timing::{GOOD_RUN, RESTART_FIRST, RESTART_MAX},
 };
 
-/// Replaces a task that ended, when its restart policy says so. It keeps its claim until then; if
-/// there is nothing to follow, it keeps it for good: the slot is done.
+/// Replaces an exited task according to its restart policy. The task keeps its claim until then, or
+/// permanently if it is not restarted.
 pub(super) fn reconcile<'a>(service: &'a Service, task: &'a Task, draft: &mut Draft<'a>) {
     let Some((at, restarts)) = after(task) else { return };
     if draft.is_due(at) {
@@ -31,14 +31,14 @@ pub(crate) fn next_at(task: &Task) -> Option<Timestamp> {
     after(task).map(|(at, _)| at)
 }
 
-/// When another task follows one that ended, and what it takes over; `None` if none does.
+/// When an exited task is replaced, and the inherited counters; `None` if it is not.
 fn after(task: &Task) -> Option<(Timestamp, Restarts)> {
     let policy = &task.spec.restart;
     let ended = task.status.since;
     match task.status.state {
-        // Its board went, not the task.
+        // The node failed, not the task.
         TaskState::Orphaned => return Some((ended, task.restarts)),
-        // Its board stopped it unasked, as one does that is cut off or shuts down.
+        // The node stopped it because of a partition or a shutdown.
         TaskState::Shutdown => {}
         TaskState::Complete if policy.condition != RestartCondition::Any => return None,
         _ if policy.condition == RestartCondition::None => return None,
@@ -76,7 +76,7 @@ fn count(task: &Task, policy: &RestartPolicy) -> Option<Restarts> {
     Some(restarts)
 }
 
-/// How long to wait after so many tasks in a row died young.
+/// The backoff after a number of consecutive early exits.
 fn back_off(in_a_row: u32) -> Duration {
     RESTART_FIRST.saturating_mul(1u32.checked_shl(in_a_row).unwrap_or(u32::MAX)).min(RESTART_MAX)
 }

@@ -1,4 +1,4 @@
-//! One slot: who fills it now, and who comes next.
+//! Reconciles one slot's current task and its successor.
 
 use bramble_cluster::{
     Availability, OnPartition, Service, ServiceMode, Task, TaskCause, TaskState, UpdateOrder,
@@ -15,7 +15,7 @@ use crate::{
     volumes::replication::delays_drain,
 };
 
-/// Why a task can not stay on its board.
+/// Why a task can not stay on its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Departure {
     Drained,
@@ -23,7 +23,7 @@ enum Departure {
     Displaced,
 }
 
-/// Sees to one slot that should be filled. `tasks` are all of its tasks, oldest first.
+/// Reconciles a slot that should be filled. `tasks` are all its tasks, oldest first.
 pub(super) fn reconcile<'a>(
     view: &View<'a>,
     service: &'a Service,
@@ -97,8 +97,8 @@ fn settle_return(
 
 /// Why the next task of a slot is created, unless the last one ended by itself.
 ///
-/// It is a part of the roll-out if one goes on and the slot is empty, or if the roll-out's own task was
-/// lost before it ran. The slot counts as busy then until a task runs there.
+/// It is a part of the rollout if one goes on and the slot is empty, or if the rollout's own task
+/// was lost before it ran. The slot counts as busy then until a task runs there.
 pub(super) fn cause_after(service: &Service, latest: &Task, is_taken: bool) -> TaskCause {
     let is_unfinished = latest.cause == TaskCause::Updated
         && latest.spec_version == service.spec_version
@@ -110,7 +110,7 @@ pub(super) fn cause_after(service: &Service, latest: &Task, is_taken: bool) -> T
     }
 }
 
-/// Sees to the only claim of a slot, which has not ended.
+/// Moves a slot's only live claim if it cannot stay on its node.
 fn move_if_needed<'a>(
     view: &View<'a>,
     service: &'a Service,
@@ -128,7 +128,7 @@ fn move_if_needed<'a>(
             slot: task.slot,
             cause: cause_after(service, task, true),
             restarts: task.restarts,
-            // A board that leaves takes its tasks along; there is no point in ending them before.
+            // A departing node stops its tasks anyway, so stopping them early gains nothing.
             is_optional: departure == Departure::Leaving,
         });
     } else {
@@ -171,7 +171,7 @@ pub(super) fn settle<'a>(
     }
     for elder in elders {
         let is_over = if is_fit(&elder) {
-            // It waits for the room that the elder has, and is what the service still wants.
+            // The successor is up to date and waits for its predecessor's resources.
             newest.node.is_none()
                 && !update::is_dirty(view, service, newest)
                 && is_in_the_way(view, newest, elder)
@@ -187,8 +187,8 @@ pub(super) fn settle<'a>(
     }
 }
 
-/// Whether a successor waits for the very room that its predecessor has. Start-first gives way to
-/// stop-first then, or a roll-out on full boards would never end.
+/// Whether a successor needs the resources that its predecessor holds. Start-first then falls back
+/// to stop-first, or a rollout on full nodes would never finish.
 fn is_in_the_way(view: &View<'_>, newest: &Task, elder: &Task) -> bool {
     view.board_of(elder)
         .is_some_and(|board| filter::fits_in_place_of(board, &newest.spec, &elder.spec))
@@ -197,7 +197,7 @@ fn is_in_the_way(view: &View<'_>, newest: &Task, elder: &Task) -> bool {
 /// Why a task can not stay where it is, if so.
 fn departure(view: &View<'_>, service: &Service, task: &Task) -> Option<Departure> {
     if service.spec.mode.is_global() {
-        // Where global tasks belong is decided for each board as a whole.
+        // Where global tasks belong is decided for each node as a whole.
         return None;
     }
     let board = view.board_of(task)?;
@@ -213,19 +213,19 @@ fn departure(view: &View<'_>, service: &Service, task: &Task) -> Option<Departur
     (!is_fit).then_some(Departure::Displaced)
 }
 
-/// While a roll-out goes on, it decides when tasks follow changed constraints.
+/// While a rollout goes on, it decides when tasks follow changed constraints.
 fn is_rolling(service: &Service) -> bool {
     service.update_status.as_ref().is_some_and(|status| {
         !matches!(status.state, UpdateState::Completed | UpdateState::RollbackCompleted)
     })
 }
 
-/// Whether a task that has to leave its board runs on until its successor runs elsewhere.
+/// Whether a task that must move keeps running until its successor runs.
 ///
-/// Never one of a job, nor with a local volume or a device: the other board does not have it, or it has
-/// it now. Else if the update order says so, or if the service has several replicas that may run twice.
+/// Never for jobs, or with a local volume or device, which cannot be on both nodes. Otherwise if
+/// updates are start-first, or the service has several replicas that may overlap.
 pub(super) fn is_start_first(service: &Service) -> bool {
-    // A job's task is to have its effects once.
+    // A job's side effects must happen once.
     let task = &service.spec.task;
     let has_device = !task.container.privileges.devices.is_empty();
     let is_pinned = task.writes_data() && !service.spec.may_leave_volumes();

@@ -58,7 +58,7 @@ fn scaling_down_keeps_the_spread_even_and_leaves_no_history() {
 }
 
 #[test]
-fn scaling_down_takes_what_does_not_run_first() {
+fn scaling_down_removes_non_running_tasks_first() {
     let mut world = World::new(3);
     let service = world.create(spec("web", 3));
     world.live();
@@ -97,7 +97,7 @@ fn the_tasks_of_a_removed_service_stop_and_are_forgotten() {
 }
 
 #[test]
-fn the_tasks_of_a_lost_board_are_replaced_in_the_plan_that_finds_it_down() {
+fn the_tasks_of_a_lost_node_are_replaced_in_the_plan_that_finds_it_down() {
     let mut world = World::new(3);
     let service = world.create(spec("web", 6));
     world.live();
@@ -111,7 +111,7 @@ fn the_tasks_of_a_lost_board_are_replaced_in_the_plan_that_finds_it_down() {
 }
 
 #[test]
-fn a_returning_board_is_told_to_stop_what_runs_elsewhere_by_now() {
+fn a_returning_node_stops_its_replaced_tasks() {
     let mut world = World::new(2);
     let service = world.create(spec("web", 2));
     world.live();
@@ -126,7 +126,7 @@ fn a_returning_board_is_told_to_stop_what_runs_elsewhere_by_now() {
 }
 
 #[test]
-fn restart_condition_none_does_not_keep_a_task_from_leaving_a_lost_board() {
+fn restart_condition_none_does_not_keep_a_task_from_leaving_a_lost_node() {
     let mut world = World::new(2);
     let mut job = spec("web", 2);
     Arc::make_mut(&mut job.task).restart.condition = bramble_cluster::RestartCondition::None;
@@ -138,7 +138,7 @@ fn restart_condition_none_does_not_keep_a_task_from_leaving_a_lost_board() {
 }
 
 #[test]
-fn a_drained_board_becomes_empty_and_its_tasks_run_elsewhere_before_they_stop() {
+fn a_drained_node_becomes_empty_and_its_tasks_run_elsewhere_before_they_stop() {
     let mut world = World::new(3);
     let service = world.create(spec("web", 6));
     world.live();
@@ -174,7 +174,7 @@ fn a_single_replica_never_overlaps_with_its_successor_unless_updates_start_first
 }
 
 #[test]
-fn a_drained_board_becomes_empty_even_if_there_is_no_other() {
+fn a_drained_node_becomes_empty_even_if_there_is_no_other() {
     let mut world = World::new(1);
     let service = world.create(spec("web", 2));
     world.live();
@@ -187,7 +187,7 @@ fn a_drained_board_becomes_empty_even_if_there_is_no_other() {
 }
 
 #[test]
-fn a_drained_board_waits_only_so_long_for_a_successor_to_run() {
+fn a_drained_node_waits_only_so_long_for_a_successor_to_run() {
     let mut world = World::new(2);
     let service = world.create(spec("web", 2));
     world.live();
@@ -201,7 +201,7 @@ fn a_drained_board_waits_only_so_long_for_a_successor_to_run() {
 }
 
 #[test]
-fn a_board_that_says_goodbye_is_replaced_before_it_goes() {
+fn tasks_are_replaced_before_a_graceful_shutdown() {
     let mut world = World::new(3);
     let service = world.create(spec("web", 6));
     world.live();
@@ -216,7 +216,7 @@ fn a_board_that_says_goodbye_is_replaced_before_it_goes() {
 }
 
 #[test]
-fn a_board_that_leaves_keeps_what_has_no_other_place() {
+fn a_departing_node_keeps_unschedulable_tasks() {
     let mut world = World::new(1);
     let service = world.create(spec("web", 2));
     world.live();
@@ -226,7 +226,7 @@ fn a_board_that_leaves_keeps_what_has_no_other_place() {
 }
 
 #[test]
-fn a_paused_board_keeps_its_tasks_and_takes_no_more() {
+fn a_paused_node_keeps_its_tasks_and_takes_no_more() {
     let mut world = World::new(2);
     let service = world.create(spec("web", 2));
     world.live();
@@ -237,7 +237,7 @@ fn a_paused_board_keeps_its_tasks_and_takes_no_more() {
 }
 
 #[test]
-fn a_task_leaves_a_board_whose_labels_no_longer_meet_its_constraints() {
+fn a_task_leaves_a_node_whose_labels_no_longer_meet_its_constraints() {
     let mut world = World::new(2);
     world.label(2, "room", "kitchen");
     let mut service = spec("web", 2);
@@ -255,7 +255,7 @@ fn a_task_leaves_a_board_whose_labels_no_longer_meet_its_constraints() {
 }
 
 #[test]
-fn a_removed_boards_tasks_are_orphaned_and_replaced() {
+fn a_removed_nodes_tasks_are_orphaned_and_replaced() {
     let mut world = World::new(3);
     let service = world.create(spec("web", 3));
     world.live();
@@ -266,7 +266,7 @@ fn a_removed_boards_tasks_are_orphaned_and_replaced() {
 }
 
 #[test]
-fn tasks_are_given_up_when_their_board_was_down_for_a_day() {
+fn tasks_are_given_up_when_their_node_was_down_for_a_day() {
     let mut world = World::new(2);
     let service = world.create(spec("web", 2));
     world.live();
@@ -287,7 +287,7 @@ fn global(world: &mut World) -> bramble_cluster::ServiceId {
 }
 
 #[test]
-fn a_global_service_runs_once_on_every_board_and_on_those_that_join() {
+fn a_global_service_runs_once_on_every_node_and_on_those_that_join() {
     let mut world = World::new(2);
     let service = global(&mut world);
     world.live();
@@ -301,7 +301,7 @@ fn a_global_service_runs_once_on_every_board_and_on_those_that_join() {
 }
 
 #[test]
-fn a_global_service_leaves_a_drained_board_and_comes_back() {
+fn a_global_service_leaves_a_drained_node_and_comes_back() {
     let mut world = World::new(2);
     let service = global(&mut world);
     world.live();
@@ -314,7 +314,7 @@ fn a_global_service_leaves_a_drained_board_and_comes_back() {
 }
 
 #[test]
-fn a_board_that_was_cut_off_goes_on_with_its_global_tasks() {
+fn a_node_that_was_cut_off_goes_on_with_its_global_tasks() {
     let mut world = World::new(2);
     let service = global(&mut world);
     world.live();
@@ -366,7 +366,7 @@ fn a_task_that_ended_by_itself_is_replaced_after_a_tenth_of_a_second() {
 }
 
 #[test]
-fn what_follows_from_a_stale_service_is_refused_and_planned_again() {
+fn a_plan_for_a_stale_service_is_rejected_and_redone() {
     let mut world = World::new(1);
     let service = world.create(spec("web", 1));
     let plan = world.plan();

@@ -1,10 +1,10 @@
-//! Roll-outs: how a changed specification reaches the running tasks, and how it is taken back.
+//! Rolling updates and rollbacks.
 //!
-//! A slot is *dirty* while its newest task runs something else than the service wants. At most
-//! `parallelism` slots are *busy* at a time: from when their old task is told to go until the new
-//! one runs, and for the delay after that. A slot whose new task failed is no longer busy: its
-//! restart policy goes on with it, and the failure counts against the roll-out. A slot whose task has
-//! no board yet is never busy: nobody notices when that task is replaced.
+//! A slot is *dirty* while its newest task's spec differs from the service's. At most `parallelism`
+//! slots are *busy* at a time: from the stop of the old task until the new one runs, plus the
+//! delay. A slot whose new task failed is no longer busy: its restart policy takes over, and the
+//! failure counts against the rollout. A slot with an unassigned task is never busy, because
+//! replacing that task has no visible effect.
 
 use std::collections::BTreeSet;
 
@@ -22,13 +22,13 @@ use crate::{
     volumes::handover::must_stop_first,
 };
 
-/// What a roll-out says while its cluster holds updates back, and when it goes on.
+/// The status messages of a held and a resumed rollout.
 const HELD: &str = "updates are on hold";
 const GOES_ON: &str = "update in progress";
-/// How the message of a roll-out that waits for its image begins.
+/// How the message of a rollout that waits for its image begins.
 const PULLING: &str = "pulling ";
 
-/// How far a roll-out is.
+/// How far a rollout is.
 #[derive(Debug, Default)]
 struct Progress<'t, 'a> {
     slots: u64,
@@ -40,7 +40,7 @@ struct Progress<'t, 'a> {
     dirty: Vec<(&'t [&'a Task], &'a Task)>,
 }
 
-/// Takes the roll-out of a service one step on, if one is going on. Returns the nodes that have to
+/// Takes the rollout of a service one step on, if one is going on. Returns the nodes that have to
 /// fetch its image.
 pub(super) fn advance<'a>(
     view: &View<'a>,
@@ -77,7 +77,7 @@ pub(super) fn advance<'a>(
         complete(service, status, draft);
         return BTreeSet::new();
     }
-    // To start anew is no update.
+    // A forced restart is not an update.
     let force_update = service.spec.task.force_update;
     let is_newer = |task: &Task| {
         TaskSpec { force_update, ..TaskSpec::clone(&task.spec) } != *service.spec.task
@@ -129,7 +129,7 @@ fn replace<'a>(
     for (tasks, _) in waiting {
         begin(view, service, config, tasks, draft);
     }
-    // What does not run goes first.
+    // Update non-running tasks first.
     placed.sort_by_key(|(_, task)| task.status.state == TaskState::Running);
     let mut is_pulling = false;
     for (tasks, newest) in placed {
@@ -155,13 +155,13 @@ fn replace<'a>(
     is_pulling
 }
 
-/// Whether a roll-out waits because somebody holds updates back. What goes back is not new.
+/// Whether a rollout is on hold. Rollbacks are exempt.
 fn is_held(view: &View<'_>, status: &UpdateStatus) -> bool {
     let holds = view.state.cluster().is_some_and(|cluster| cluster.spec.holds_updates);
     holds && status.state == UpdateState::Updating
 }
 
-/// Says why nothing happens, and that it goes on.
+/// Updates the status message when a rollout starts or stops waiting.
 fn tell_wait(
     service: &Service,
     status: &UpdateStatus,
@@ -181,7 +181,7 @@ fn tell_wait(
     draft.last_command(Command::SetUpdateStatus { id, version, status });
 }
 
-/// Whether a roll-out goes on.
+/// Whether a rollout is in progress.
 pub(crate) fn is_going_on(service: &Service) -> bool {
     going_on(service).is_some()
 }
@@ -195,8 +195,8 @@ fn going_on(service: &Service) -> Option<(&UpdateStatus, &UpdateConfig)> {
     }
 }
 
-/// Whether a task runs something else than its service wants. Where it may run only matters if it
-/// is not there.
+/// Whether a task's spec differs from its service's. A placement change counts only if its node no
+/// longer qualifies.
 pub(super) fn is_dirty(view: &View<'_>, service: &Service, task: &Task) -> bool {
     if task.spec_version == service.spec_version {
         return false;
@@ -232,7 +232,7 @@ fn look_at<'t, 'a>(
     let Some(slot) = tasks.first().map(|task| task.slot) else { return };
     let is_away = view.is_away(service, slot);
     if is_away && service.spec.mode.is_global() {
-        // The slot of a board that is not there follows when it is back.
+        // A slot on a down node is updated when the node returns.
         return;
     }
     progress.slots += 1;
@@ -249,7 +249,7 @@ fn look_at<'t, 'a>(
     let mut claims = tasks.iter().rev().filter(|task| draft.is_claim(task)).copied();
     let (newest, elder) = (claims.next(), claims.next());
     if is_away && newest.is_none_or(|newest| newest.node.is_some()) {
-        // Its volume is there: the others do not wait for it, but the end of the roll-out does.
+        // Its volume is there: the others do not wait for it, but the end of the rollout does.
         progress.unsettled += 1;
         return;
     }
@@ -262,7 +262,7 @@ fn look_at<'t, 'a>(
     } else if is_dirty(view, service, newest) {
         progress.dirty.push((tasks, newest));
     } else if newest.cause == TaskCause::Updated && newest.status.state < TaskState::Running {
-        // An earlier roll-out may have made it: one that was taken back, and is wanted again.
+        // It may stem from a rolled-back update whose spec is current again.
         progress.busy += 1;
     } else if is_of_roll_out(newest) && newest.status.state == TaskState::Running {
         let started = newest.started_at.unwrap_or(newest.status.since);
@@ -279,7 +279,7 @@ fn look_at<'t, 'a>(
     }
 }
 
-/// Whether a task counts as a failure of the roll-out that created it: it could not run, or ended
+/// Whether a task counts as a failure of the rollout that created it: it could not run, or ended
 /// within the monitored time.
 fn has_failed(task: &Task, config: &UpdateConfig) -> bool {
     let has_ended_badly = match task.status.state {
@@ -312,7 +312,7 @@ fn begin<'a>(
     let is_alive = |task: &&Task| task.is_alive();
     let is_wanted = |task: &&Task| is_alive(task) && !is_dirty(view, service, task);
     if claims.iter().any(&is_wanted) {
-        // The update was taken back early: the task that runs is the wanted one again.
+        // After an early rollback, the running task is up to date again.
         claims.iter().filter(|task| !is_wanted(task)).for_each(|task| draft.withdraw(task));
         return;
     }

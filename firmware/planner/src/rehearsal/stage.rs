@@ -16,7 +16,7 @@ use crate::{
 /// Plans that are carried out at most. The planner comes to its end long before.
 const ROUNDS: usize = 200;
 
-/// The copy, and what its leader hears.
+/// The copied state and its leader's session data.
 pub(super) struct Stage {
     pub(super) state: ClusterState,
     pub(super) heard: Heard,
@@ -24,7 +24,7 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// The moment at which the boards in `lost` are found to be down.
+    /// The moment at which the nodes in `lost` are found to be down.
     pub(super) fn new(
         state: &ClusterState,
         voters: &BTreeSet<NodeId>,
@@ -38,7 +38,7 @@ impl Stage {
         let contact = Contact { last_heard: now, is_connected: true, is_leaving: false };
         let heard = Heard {
             leader,
-            // For so long that whoever was not heard of is down.
+            // Long enough ago that every node without a heartbeat is down.
             leading_since: now - LEADER_GRACE.max(extended_timeout(state).unwrap_or_default()),
             former_leader: None,
             voters: voters.clone(),
@@ -51,7 +51,7 @@ impl Stage {
         Self { state: state.clone(), heard, now }
     }
 
-    /// Plans, and has the boards do it, until nothing is left to do.
+    /// Plans, and has the nodes do it, until nothing is left to do.
     pub(super) fn play(&mut self) {
         for _ in 0..ROUNDS {
             let plan = plan_cluster(&self.state, &self.heard, self.now);
@@ -93,12 +93,12 @@ impl Stage {
     }
 
     pub(super) fn apply(&mut self, commands: Vec<Command>) {
-        // What is refused is planned anew.
+        // Rejected commands are planned again.
         let _ = self.state.apply(&Entry { at: self.now, commands });
     }
 }
 
-/// What a board reports that does at once what it is told; `None` if there is nothing to do.
+/// The report of a node that reaches its desired state instantly; `None` if it already has.
 pub(crate) fn obey(state: &ClusterState, node: NodeId, now: Timestamp) -> Option<Command> {
     let tasks = state.tasks_on(node).filter(|task| !task.status.state.is_terminal());
     let reports: Vec<TaskReport> = tasks

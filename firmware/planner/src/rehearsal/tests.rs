@@ -31,7 +31,7 @@ fn with_volume(name: &str) -> ServiceSpec {
 }
 
 #[test]
-fn tasks_of_a_lost_board_move_as_they_would_and_the_cluster_is_as_it_was() {
+fn tasks_of_a_lost_node_move_as_they_would_and_the_cluster_is_as_it_was() {
     let mut world = World::new(3);
     let web = world.create(spec("web", 3));
     let mut everywhere = spec("everywhere", 1);
@@ -45,7 +45,7 @@ fn tasks_of_a_lost_board_move_as_they_would_and_the_cluster_is_as_it_was() {
     assert_eq!(moves(&rehearsal).len(), 1);
     let ends: Vec<&str> = rehearsal.ends.iter().map(|it| it.task.as_str()).collect();
     assert_eq!((ends, rehearsal.waits.len()), (vec!["everywhere on pi-3"], 0));
-    // It is what happens then.
+    // The real failover matches the simulation.
     world.lose(3);
     world.live();
     let moved = world.claims(web).into_iter().find(|task| task.created > before.version());
@@ -63,7 +63,7 @@ fn a_manager_that_is_down_already_is_not_counted_on() {
 }
 
 #[test]
-fn what_finds_no_place_says_why() {
+fn an_unschedulable_task_has_a_reason() {
     let mut world = World::new(2);
     let mut large = spec("large", 2);
     Arc::make_mut(&mut large.task).resources.reserved_memory_bytes = 700 * MIB;
@@ -79,7 +79,7 @@ fn what_finds_no_place_says_why() {
 }
 
 #[test]
-fn data_on_a_lost_board_is_named_and_its_service_waits_unless_it_may_leave() {
+fn data_on_a_lost_node_is_named_and_its_service_waits_unless_it_may_leave() {
     let mut world = World::new(2);
     let service = world.create(with_volume("db"));
     world.live();
@@ -105,7 +105,7 @@ fn data_on_a_lost_board_is_named_and_its_service_waits_unless_it_may_leave() {
 }
 
 #[test]
-fn an_image_that_only_a_lost_board_has_is_named() {
+fn an_image_that_only_a_lost_node_has_is_named() {
     let mut world = World::new(2);
     let digest = Digest::from_bytes([7; 32]);
     let image = Image {
@@ -183,9 +183,9 @@ proptest! {
         }
     }
 
-    /// Whatever runs wherever, each task of a lost board is told of once, and nothing moves to one.
+    /// Each task of a lost node is reported exactly once, and none moves to a lost node.
     #[test]
-    fn every_task_of_a_lost_board_is_accounted_for(
+    fn every_task_of_a_lost_node_is_accounted_for(
         boards in 1u128..6,
         services in prop::collection::vec((0u32..6, 0u64..600, any::<bool>(), any::<bool>()), 0..5),
         lost in prop::collection::btree_set(1u128..6, 0..4),

@@ -1,8 +1,7 @@
-//! The boards that can take the tasks of a service, the best one first, without a look at each of them for
-//! each task.
+//! Ranks the eligible nodes for a service without scanning all nodes for each task.
 //!
-//! While a plan is made, boards are given tasks and lose none. So a board never gets better or fit again: what
-//! was known of it last is good enough to sort by, and is looked up anew when it comes to the front.
+//! Within a plan, nodes only gain tasks, so their rank and eligibility never improve. A stale key
+//! is therefore safe for sorting, and is refreshed when its node comes first.
 
 use std::cmp::Ordering;
 
@@ -16,7 +15,7 @@ use super::{
 };
 use crate::view::{Board, View};
 
-/// Those for one specification.
+/// The candidates for one spec.
 #[derive(Debug)]
 pub(super) struct Candidates<'a> {
     spec: &'a TaskSpec,
@@ -37,12 +36,12 @@ impl<'a> Candidates<'a> {
         std::ptr::eq(self.spec, spec) || self.spec == spec
     }
 
-    /// A board was given a task of the service.
+    /// A node was given a task of the service.
     pub(super) fn count(&mut self, index: usize) {
         self.boards.count(index, 1);
     }
 
-    /// The best board for one more task.
+    /// The best node for one more task.
     pub(super) fn best(
         &mut self,
         view: &View<'_>,
@@ -61,7 +60,7 @@ impl<'a> Candidates<'a> {
         demand: &Demand<'_>,
         counts: &TaskCounts,
     ) -> Option<usize> {
-        // Where the slot has a task, the answer to it may differ from that to other slots, in either way.
+        // A node that already has a task of this slot may filter it differently from other slots.
         let ask_again = |ranked: &mut Tournament<OwnKey>| {
             for index in &demand.occupied {
                 ranked.set(*index, Some(own_key(*index, boards, counts)));
@@ -80,7 +79,7 @@ impl<'a> Candidates<'a> {
         best
     }
 
-    /// Says why there is none. That is the same for all slots without a task, until a board is given anything.
+    /// Explains why no node fits. The result is shared by all empty slots until the next placement.
     pub(super) fn explain(
         &mut self,
         view: &View<'_>,

@@ -1,14 +1,14 @@
-//! What a service waits for before its first task starts, as its label says: `db=healthy setup=done`.
+//! Startup dependencies, set by a label such as `db=healthy setup=done`.
 //!
-//! Once a task of it has started, nothing holds the others back: whoever needs something that goes away
-//! later has to cope with that, as with a lost board.
+//! They delay only a service's first task. After that, the service must tolerate the loss of a
+//! dependency, as it must a node failure.
 
 use bramble_cluster::{Change, ClusterState, DesiredState, Service, ServiceMode, Task, TaskState};
 
 /// The label that names other services and what is to be true of them: `started`, `healthy`, `done`.
 const DEPENDS_LABEL: &str = "bramble.depends-on";
 
-/// What a service still waits for, in a person's words.
+/// Describes a service's unmet dependency.
 pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String> {
     let needed = service.spec.labels.get(DEPENDS_LABEL)?;
     if state.tasks_of(service.id).any(|task| has_started(service, task)) {
@@ -25,7 +25,7 @@ pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String>
             return None;
         }
         let mut tasks = state.tasks_of(other.id);
-        // A task that is tested counts as running only when it works.
+        // A task with a health check is running only once healthy.
         let (is_met, what) = match condition {
             "done" => (is_done(state, other), "to complete successfully"),
             "healthy" => (tasks.any(|task| state.runs(task)), "to be healthy"),
@@ -48,7 +48,7 @@ pub(crate) fn may_be_met_by(change: &Change<'_, Service>) -> bool {
     })
 }
 
-/// Whether all that a service should do is done.
+/// Whether a service has completed.
 fn is_done(state: &ClusterState, service: &Service) -> bool {
     let completed = state.tasks_of(service.id).filter(|task: &&std::sync::Arc<Task>| {
         task.status.state == TaskState::Complete && task.spec_version == service.spec_version
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_starts_when_what_it_needs_is_there_and_stays_whatever_becomes_of_that() {
+    fn dependencies_delay_only_the_first_start() {
         let mut world = World::new(2);
         let web = world.create(waiting("web", "db=healthy setup=done"));
         world.live();

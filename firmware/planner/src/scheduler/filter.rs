@@ -1,4 +1,4 @@
-//! Which boards can take a task, and for those that can not, why, in the operator's words.
+//! Filters the nodes that can run a task, with a human-readable reason for each rejection.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -13,7 +13,7 @@ use crate::{
     view::{Board, View, host_ports, index_of},
 };
 
-/// Why a board can not take a task. The order is that of the explanation.
+/// Why a node can not take a task. The order is that of the explanation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Refusal {
     Down,
@@ -38,13 +38,13 @@ enum Refusal {
     Port(u16, PortProtocol),
 }
 
-/// A task that wants a board.
+/// A task to be scheduled.
 #[derive(Debug)]
 pub(crate) struct Demand<'a> {
     pub(super) service: &'a Service,
     pub(super) spec: &'a TaskSpec,
     pub(super) slot: Slot,
-    /// The board of each task of the slot that has not ended, if a board's answer depends on that.
+    /// The nodes of the slot's live tasks, if a filter depends on them.
     pub(super) occupied: Vec<usize>,
 }
 
@@ -65,7 +65,7 @@ impl<'a> Demand<'a> {
         Self { service, spec, slot, occupied }
     }
 
-    /// The boards that the slot may be on: all, or the one that it is named after.
+    /// The nodes that the slot may be on: all, or the one that it is named after.
     pub(super) fn boards(&self, boards: &[Board<'_>]) -> Range<usize> {
         match self.slot {
             Slot::Node(node) => index_of(boards, node).map_or(0..0, |index| index..index + 1),
@@ -73,12 +73,12 @@ impl<'a> Demand<'a> {
         }
     }
 
-    /// Whether a board can take it.
+    /// Whether a node can take it.
     pub(super) fn fits(&self, boards: &[Board<'_>], index: usize, counts: &TaskCounts) -> bool {
         self.refusal(boards, index, counts).is_none()
     }
 
-    /// What a board says to it (`it is drained`); `None` if it can take it.
+    /// Why a node rejects the task (`it is drained`); `None` if it fits.
     pub(crate) fn objection(
         &self,
         boards: &[Board<'_>],
@@ -89,7 +89,7 @@ impl<'a> Demand<'a> {
         Some(clause(refusal, None, boards[index].free(), self.spec))
     }
 
-    /// Says in one line why no board takes it.
+    /// Says in one line why no node takes it.
     pub(super) fn explain(&self, view: &View<'_>, counts: &TaskCounts) -> String {
         let boards = &view.boards;
         let mut refused: BTreeMap<Refusal, (usize, Resources)> = BTreeMap::new();
@@ -110,7 +110,7 @@ impl<'a> Demand<'a> {
         format!("no suitable node: {}", parts.join(", "))
     }
 
-    /// Why a board can not take it; `None` if it can. A task and its successor count as one.
+    /// Why a node can not take it; `None` if it can. A task and its successor count as one.
     fn refusal(&self, boards: &[Board<'_>], index: usize, counts: &TaskCounts) -> Option<Refusal> {
         let (board, service, spec) = (&boards[index], self.service, self.spec);
         if matches!(self.slot, Slot::Node(node) if node != board.node.id) {
@@ -140,7 +140,7 @@ impl<'a> Demand<'a> {
     }
 }
 
-/// Whether a board has room for a task once the service's old task is gone from there.
+/// Whether a node has room for a task once the service's old task is gone from there.
 pub(crate) fn fits_in_place_of(board: &Board<'_>, spec: &TaskSpec, old: &TaskSpec) -> bool {
     let free = board.free();
     let (new, old) = (&spec.resources, &old.resources);
@@ -151,7 +151,7 @@ pub(crate) fn fits_in_place_of(board: &Board<'_>, spec: &TaskSpec, old: &TaskSpe
         && new.reserved_nano_cpus <= free.nano_cpus.saturating_add(old.reserved_nano_cpus)
 }
 
-/// Whether a task names an encrypted network and the board's kernel has no WireGuard.
+/// Whether a task names an encrypted network and the node's kernel has no WireGuard.
 pub(crate) fn is_barred(board: &Board<'_>, spec: &TaskSpec) -> bool {
     let mut named = spec.networks.iter().filter_map(|it| board.cluster.network(&it.target));
     board.node.description.tunnel_key.is_none() && named.any(|it| it.spec.is_encrypted())
@@ -235,7 +235,7 @@ fn architecture(name: &str) -> &str {
     }
 }
 
-/// Says that so many boards refuse a task, or that the one refuses it that was named before.
+/// Describes a rejection by `count` nodes, or by a single node named earlier.
 fn clause(refusal: Refusal, count: Option<usize>, free: Resources, spec: &TaskSpec) -> String {
     let is_one = count.is_none_or(|count| count == 1);
     let nodes = count.map_or_else(|| "this node".to_owned(), |count| counted(count, "node"));
@@ -326,7 +326,7 @@ fn platform(platform: &Platform) -> String {
     }
 }
 
-/// Bytes for people: `512 MiB`, `1.5 GiB`.
+/// Formats bytes: `512 MiB`, `1.5 GiB`.
 fn bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let unit = (1..UNITS.len()).rev().find(|unit| count >> (10 * unit) != 0).unwrap_or(0);
@@ -334,7 +334,7 @@ fn bytes(count: u64) -> String {
     decimal(tenths, 1, UNITS[unit])
 }
 
-/// Billionths of a core for people: `1.5 cores`.
+/// Formats nano-CPUs: `1.5 cores`.
 fn cores(billionths: u64) -> String {
     let hundredths = u128::from(billionths / 10_000_000);
     decimal(hundredths, 2, if hundredths == 100 { "core" } else { "cores" })

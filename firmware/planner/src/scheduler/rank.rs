@@ -1,6 +1,5 @@
-//! Of the boards that fit, which is best: where the preferences' groups have fewest tasks of the
-//! service, then where the service did not fail of late, then fewest of its tasks, then fewest
-//! tasks at all, then the lowest node id.
+//! Ranks eligible nodes by the service's tasks in their spread groups, its recent failures there,
+//! its tasks there, their total tasks and their ID. Lower is better.
 
 use std::{
     cmp::{Ordering, Reverse},
@@ -16,7 +15,7 @@ use crate::{
     view::{Board, View, index_of},
 };
 
-/// This many failures of late make a board worse than others.
+/// The number of recent failures that lowers a node's rank.
 const FAILURES: u32 = 5;
 
 /// How the tasks of a service are spread over the groups of its preferences.
@@ -27,20 +26,19 @@ pub(crate) struct Spread {
     tasks: Vec<u32>,
 }
 
-/// Which of two boards is better if their groups are alike; the smaller.
+/// The tie-breaker between nodes with equal groups. Lower is better.
 pub(crate) type OwnKey = (u32, u32, u32);
 
-/// How much better a move makes things; the greater. First the level at which it does, the
-/// preferences' first, then by how much.
+/// The benefit of a move; greater is better. Compared by level, preferences first, then by amount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Gain(Reverse<usize>, u32);
 
 /// The level of a [`Gain`] in the tasks of the service.
 const SERVICE_LEVEL: usize = usize::MAX - 1;
-/// The level of a [`Gain`] in all tasks of the boards.
+/// The level of a [`Gain`] in all tasks of the nodes.
 const BOARD_LEVEL: usize = usize::MAX;
 
-/// Counts the groups, from how many tasks of the service each board has.
+/// Counts the groups, from how many tasks of the service each node has.
 pub(crate) fn spread(view: &View<'_>, placement: &Placement, claims: &[u32]) -> Spread {
     let grouping = view.grouping(&placement.preferences);
     let boards = grouping.ends.iter().map(|[first, last]| &grouping.order[*first..=*last]);
@@ -48,7 +46,7 @@ pub(crate) fn spread(view: &View<'_>, placement: &Placement, claims: &[u32]) -> 
     Spread { grouping, tasks }
 }
 
-/// What to compare boards by where there are no preferences.
+/// What to compare nodes by where there are no preferences.
 pub(crate) fn own_key(index: usize, boards: &[Board<'_>], task_counts: &TaskCounts) -> OwnKey {
     let failures = task_counts.failures[index] / FAILURES;
     (failures, task_counts.claims[index], boards[index].tasks)
@@ -76,19 +74,19 @@ pub(super) fn holders_as_good(
 }
 
 impl Spread {
-    /// How many tasks of the service the groups of a board have.
+    /// How many tasks of the service the groups of a node have.
     fn groups(&self, index: usize) -> impl Iterator<Item = u32> {
         self.grouping.of(index).iter().map(|group| self.tasks[*group])
     }
 
-    /// Counts a task in (1) or out (-1) of a board's groups.
+    /// Counts a task in (1) or out (-1) of a node's groups.
     pub(super) fn count(&mut self, index: usize, step: i32) {
         for group in self.grouping.of(index) {
             self.tasks[*group] = self.tasks[*group].saturating_add_signed(step);
         }
     }
 
-    /// Compares two boards by their groups, then by a key, then by their index.
+    /// Compares two nodes by their groups, then by a key, then by their index.
     pub(super) fn compare<K: Ord>(
         &self,
         one: usize,
@@ -99,7 +97,7 @@ impl Spread {
         self.groups(one).cmp(self.groups(other)).then_with(by_key)
     }
 
-    /// The best board for a task, by a look at each.
+    /// Finds the best node by a linear scan.
     pub(crate) fn best(
         &self,
         boards: &[Board<'_>],
@@ -113,7 +111,7 @@ impl Spread {
         })
     }
 
-    /// How much better it is to have a task on one board instead of another; `None` if it is not.
+    /// How much better it is to have a task on one node instead of another; `None` if it is not.
     ///
     /// One task more or less between two counts is the same spread the other way round: then the
     /// next level decides. So a move never makes one level worse for the next one's sake.

@@ -1,4 +1,4 @@
-//! How many tasks of a service each board has, and how they fare there.
+//! A service's task and failure counts per node.
 
 use bramble_cluster::{DesiredState, NodeState, Service, Slot, Task, Timestamp};
 
@@ -8,18 +8,18 @@ use crate::{
     view::{View, index_of},
 };
 
-/// Where the tasks of a service are, by board.
+/// Where the tasks of a service are, by node.
 #[derive(Debug)]
 pub(crate) struct TaskCounts {
     /// Those that should run.
     pub(crate) claims: Vec<u32>,
     /// Those that have not ended.
     pub(super) alive: Vec<u32>,
-    /// Those of today's specification that failed in the last minutes.
+    /// Recently failed tasks with the current spec.
     pub(crate) failures: Vec<u32>,
     /// When the oldest of those failures stops counting.
     pub(crate) next_failure_expiry: Option<Timestamp>,
-    /// The slots that this plan has given a board, in their order.
+    /// The slots that this plan has given a node, in their order.
     pub(super) added: Vec<(Slot, usize)>,
 }
 
@@ -74,7 +74,7 @@ impl TaskCounts {
         self.added.insert(self.added.partition_point(|(other, _)| *other <= slot), (slot, index));
     }
 
-    /// The boards that this plan has given a task of a slot.
+    /// The nodes that this plan has given a task of a slot.
     pub(super) fn added_in(&self, slot: Slot) -> impl Iterator<Item = usize> {
         let from = &self.added[self.added.partition_point(|(other, _)| *other < slot)..];
         from.iter().take_while(move |(other, _)| *other == slot).map(|(_, index)| *index)

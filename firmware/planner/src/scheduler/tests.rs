@@ -35,7 +35,7 @@ fn room(value: &str) -> Constraint {
 }
 
 #[test]
-fn every_filter_says_in_one_line_what_is_in_the_way() {
+fn every_filter_gives_a_one_line_reason() {
     let mut world = World::new(4);
     for board in [2, 3, 4] {
         world.label(board, "room", "kitchen");
@@ -60,7 +60,7 @@ fn every_filter_says_in_one_line_what_is_in_the_way() {
 }
 
 #[test]
-fn a_waiting_task_runs_as_soon_as_a_board_fits() {
+fn a_waiting_task_runs_as_soon_as_a_node_fits() {
     let mut world = World::new(1);
     let service =
         create(&mut world, "web", 1, |task| task.placement.constraints = vec![room("attic")]);
@@ -88,7 +88,7 @@ fn an_explanation_follows_the_cluster_but_not_faster_than_once_a_second() {
 }
 
 #[test]
-fn reservations_fill_a_board_and_not_more() {
+fn reservations_fill_a_node_and_not_more() {
     let mut world = World::new(2);
     let service = create(&mut world, "web", 8, |task| {
         task.resources.reserved_memory_bytes = 300 * MIB;
@@ -101,7 +101,7 @@ fn reservations_fill_a_board_and_not_more() {
 }
 
 #[test]
-fn processor_time_is_reserved_as_memory_is() {
+fn cpu_is_reserved_like_memory() {
     let mut world = World::new(1);
     let service = create(&mut world, "web", 3, |task| {
         task.resources.reserved_nano_cpus = 1_750_000_000;
@@ -114,7 +114,7 @@ fn processor_time_is_reserved_as_memory_is() {
 }
 
 #[test]
-fn there_are_no_more_replicas_on_a_board_than_allowed() {
+fn there_are_no_more_replicas_on_a_node_than_allowed() {
     let mut world = World::new(2);
     let service = create(&mut world, "web", 5, |task| task.placement.max_replicas_per_node = 2);
     assert_eq!(world.spread(service), [2, 2]);
@@ -122,7 +122,7 @@ fn there_are_no_more_replicas_on_a_board_than_allowed() {
 }
 
 #[test]
-fn tasks_with_the_same_host_port_go_to_different_boards() {
+fn tasks_with_the_same_host_port_go_to_different_nodes() {
     let mut world = World::new(2);
     let mut web = spec("web", 3);
     web.endpoint.ports.push(PortConfig {
@@ -140,7 +140,7 @@ fn tasks_with_the_same_host_port_go_to_different_boards() {
 }
 
 #[test]
-fn tasks_are_spread_over_the_values_of_a_label_before_the_boards() {
+fn tasks_are_spread_over_the_values_of_a_label_before_the_nodes() {
     let mut world = World::new(4);
     for (board, room) in [(1, "attic"), (2, "attic"), (3, "attic"), (4, "cellar")] {
         world.label(board, "room", room);
@@ -154,7 +154,7 @@ fn tasks_are_spread_over_the_values_of_a_label_before_the_boards() {
 }
 
 #[test]
-fn tasks_of_one_service_spread_before_the_boards_totals_even_out() {
+fn tasks_of_one_service_spread_before_the_nodes_totals_even_out() {
     let mut world = World::new(2);
     create(&mut world, "other", 4, |task| {
         task.placement.constraints = vec![Constraint {
@@ -170,7 +170,7 @@ fn tasks_of_one_service_spread_before_the_boards_totals_even_out() {
 }
 
 #[test]
-fn a_board_where_a_service_keeps_failing_is_avoided() {
+fn a_node_where_a_service_keeps_failing_is_avoided() {
     let mut world = World::new(2);
     let service = create(&mut world, "web", 1, |_| {});
     let bad = world.claims(service)[0].node;
@@ -200,7 +200,7 @@ fn older_tasks_get_the_room_that_becomes_free() {
 }
 
 #[test]
-fn a_board_whose_kernel_has_no_wireguard_runs_no_task_of_an_encrypted_network() {
+fn a_node_whose_kernel_has_no_wireguard_runs_no_task_of_an_encrypted_network() {
     let mut world = World::new(3);
     let options = [(ENCRYPTED_OPTION.to_owned(), String::new())].into();
     let spec = NetworkSpec { name: "back".to_owned(), options, ..NetworkSpec::default() };
@@ -232,7 +232,7 @@ fn a_board_whose_kernel_has_no_wireguard_runs_no_task_of_an_encrypted_network() 
 }
 
 #[test]
-fn a_task_follows_its_device_to_the_board_where_that_is_plugged_in() {
+fn a_task_follows_its_device_to_the_node_where_that_is_plugged_in() {
     let mut world = World::new(3);
     let stick = BoardDevice {
         path: "/dev/ttyUSB0".to_owned(),
@@ -265,10 +265,10 @@ fn a_task_follows_its_device_to_the_board_where_that_is_plugged_in() {
 }
 
 #[test]
-fn a_board_at_its_limit_takes_the_successor_of_its_own_task_and_no_other() {
+fn a_node_at_its_limit_takes_the_successor_of_its_own_task_and_no_other() {
     let mut world = World::new(4);
     let service = create(&mut world, "web", 4, |task| task.placement.max_replicas_per_node = 1);
-    // The boards that are asked first are those of the last slots.
+    // The nodes that are asked first are those of the last slots.
     for (board, replicas) in [(1, 3), (2, 2), (3, 1)] {
         world.label(board, "room", &board.to_string());
         create(&mut world, &format!("load{board}"), replicas, |task| {

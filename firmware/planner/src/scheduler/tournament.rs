@@ -1,20 +1,20 @@
-//! The first of all boards while tasks come or go, without a look at each board for each task.
+//! A tournament tree that tracks the best node without a scan for each task.
 //!
-//! Boards are compared in pairs, the winners again, and so on. What changes of one board concerns only the
-//! comparisons on its way up. What changes of a group concerns only those between a board inside and one
-//! outside: groups stand together, so these are on the ways up from its two ends.
+//! A change to one node replays only its path to the root. A change to a group affects only
+//! comparisons across its boundary. Groups are contiguous, so those lie on the paths from its two
+//! ends.
 
 use std::cmp::Ordering;
 
 use super::rank::Spread;
 
-/// Boards by the tasks of their groups, then by a key of their own, then by their index.
+/// Nodes by the tasks of their groups, then by a key of their own, then by their index.
 #[derive(Debug)]
 pub(crate) struct Tournament<K> {
     spread: Spread,
-    /// By board; who has none takes no part.
+    /// By node; a node without a key is excluded.
     keys: Vec<Option<K>>,
-    /// At `n` the winner of those at `2n` and `2n + 1`. The second half are the boards themselves.
+    /// At `n` the winner of those at `2n` and `2n + 1`. The second half are the nodes themselves.
     winners: Vec<Option<usize>>,
     /// How a winner compares to a loser.
     winning: Ordering,
@@ -32,20 +32,20 @@ impl<K: Ord + Copy> Tournament<K> {
         tournament
     }
 
-    /// The first board, with its key.
+    /// The first node, with its key.
     pub(crate) fn winner(&self) -> Option<(usize, K)> {
         let board = self.winners[1]?;
         Some((board, self.keys[board]?))
     }
 
-    /// Gives a board another key, or takes it out.
+    /// Gives a node another key, or takes it out.
     pub(crate) fn set(&mut self, board: usize, key: Option<K>) {
         let (half, position) = (self.winners.len() / 2, self.spread.grouping.positions[board]);
         (self.keys[board], self.winners[half + position]) = (key, key.map(|_| board));
         self.decide_above(position);
     }
 
-    /// Counts a task in (1) or out (-1) of a board's groups.
+    /// Counts a task in (1) or out (-1) of a node's groups.
     pub(crate) fn count(&mut self, board: usize, step: i32) {
         self.spread.count(board, step);
         let grouping = self.spread.grouping.clone();
@@ -85,7 +85,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn the_winner_is_the_board_that_a_look_at_each_finds(
+        fn the_winner_matches_a_linear_scan(
             labels in vec([0..3_u8, 0..3, 0..2], 1..20),
             levels in 0..=3_usize,
             changes in vec((0..20_usize, -1..=1, option::of(0..3_u8)), 0..60),

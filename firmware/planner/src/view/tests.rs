@@ -18,7 +18,7 @@ fn bound(name: &str, replicas: u32) -> ServiceSpec {
     spec
 }
 
-/// The numbers of the boards that the service's tasks should run on.
+/// The numbers of the nodes that the service's tasks should run on.
 fn places(world: &World, service: ServiceId) -> Vec<u128> {
     let nodes = world.claims(service).into_iter().filter_map(|task| task.node);
     let mut places: Vec<u128> = nodes.map(|node| node.bits()).collect();
@@ -27,7 +27,7 @@ fn places(world: &World, service: ServiceId) -> Vec<u128> {
 }
 
 #[test]
-fn what_must_not_run_twice_is_replaced_only_once_the_log_says_that_its_board_is_down() {
+fn exclusive_tasks_are_replaced_only_after_node_down_commits() {
     let mut world = World::new(2);
     let service = world.create(bound("web", 2));
     world.live();
@@ -40,7 +40,7 @@ fn what_must_not_run_twice_is_replaced_only_once_the_log_says_that_its_board_is_
 }
 
 #[test]
-fn what_may_run_twice_is_replaced_by_the_plan_that_finds_its_board_down() {
+fn ordinary_tasks_are_replaced_by_the_plan_that_marks_the_node_down() {
     let mut world = World::new(2);
     let service = world.create(spec("web", 2));
     world.live();
@@ -52,7 +52,7 @@ fn what_may_run_twice_is_replaced_by_the_plan_that_finds_its_board_down() {
 }
 
 #[test]
-fn a_board_that_returned_while_its_end_was_agreed_on_keeps_what_must_not_run_twice() {
+fn a_node_that_returns_during_the_commit_keeps_exclusive_tasks() {
     let mut world = World::new(2);
     let service = world.create(bound("web", 2));
     world.live();
@@ -65,7 +65,7 @@ fn a_board_that_returned_while_its_end_was_agreed_on_keeps_what_must_not_run_twi
 }
 
 #[test]
-fn the_former_leaders_board_has_the_rest_of_its_time_to_stop_what_must_not_run_twice() {
+fn the_previous_leader_gets_the_full_timeout_to_stop_exclusive_tasks() {
     let mut world = World::new(3);
     let service = world.create(bound("web", 3));
     world.live();
@@ -85,7 +85,7 @@ fn the_former_leaders_board_has_the_rest_of_its_time_to_stop_what_must_not_run_t
 }
 
 #[test]
-fn a_new_leader_does_not_trust_the_last_ones_word_that_a_board_has_stopped() {
+fn a_new_leader_waits_out_the_timeout_of_an_already_down_node() {
     let mut world = World::new(3);
     let service = world.create(bound("web", 3));
     world.live();
@@ -106,7 +106,7 @@ fn a_new_leader_does_not_trust_the_last_ones_word_that_a_board_has_stopped() {
 }
 
 #[test]
-fn a_board_that_is_down_must_not_start_what_must_not_run_twice() {
+fn exclusive_tasks_are_withheld_from_a_down_node() {
     for (on_partition, may_run) in [(OnPartition::Stop, 1), (OnPartition::Keep, 2)] {
         let mut world = World::new(1);
         let mut spec = spec("web", 2);
@@ -129,7 +129,7 @@ fn a_board_that_is_down_must_not_start_what_must_not_run_twice() {
 }
 
 #[test]
-fn what_must_not_run_twice_leaves_a_drained_board_stop_first() {
+fn exclusive_tasks_drain_stop_first() {
     for (order, both) in [(UpdateOrder::StopFirst, false), (UpdateOrder::StartFirst, true)] {
         let mut world = World::new(2);
         let mut spec = bound("web", 2);
@@ -145,7 +145,7 @@ fn what_must_not_run_twice_leaves_a_drained_board_stop_first() {
 }
 
 #[test]
-fn what_must_not_run_twice_is_not_moved_for_balance() {
+fn exclusive_tasks_are_not_rebalanced() {
     let mut world = World::new(2);
     let service = world.create(bound("web", 4));
     world.live();

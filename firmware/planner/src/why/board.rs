@@ -1,4 +1,4 @@
-//! Why a board has the tasks that it has, or none.
+//! Why a node has the tasks that it has, or none.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{health, heard::Heard, timing::REBALANCE_AFTER, view::View};
 
-/// Why a board takes tasks or does not, and what that means for those that it has.
+/// Why a node takes tasks or does not, and what that means for those that it has.
 pub fn why_board(state: &ClusterState, now: Timestamp, node: &Node) -> Explanation {
     let heard = Heard::default();
     let view = View::new(state, &heard, &BTreeMap::new(), now);

@@ -19,7 +19,7 @@ use crate::{
     view::{Board, Group, View},
 };
 
-/// Tasks of a board that are named one by one.
+/// Tasks of a node that are named one by one.
 const NAMED: usize = 4;
 
 /// Why a service runs, or does not.
@@ -108,11 +108,11 @@ fn node_warnings(state: &ClusterState, service: &Service) -> Vec<Fact> {
     problems.filter(|it| it.kind == Kind::NodeWarning).map(|it| fact(it.name, it.text)).collect()
 }
 
-/// How the slots of a service stand.
+/// The status of a service's slots.
 #[derive(Default)]
 struct Slots {
     troubles: Vec<Fact>,
-    /// The tasks that run, by the name of their board.
+    /// The tasks that run, by the name of their node.
     running: BTreeMap<String, Vec<String>>,
 }
 
@@ -136,7 +136,7 @@ impl Slots {
     }
 }
 
-/// What the task before one that does not run yet died of.
+/// The predecessor's error, for a task that is not running yet.
 fn last_failure(view: &View<'_>, task: &Task) -> String {
     let is_unexplained = task.status.error.is_empty() && task.status.state != TaskState::Running;
     let before = before(view.state, task).filter(|_| is_unexplained);
@@ -148,7 +148,7 @@ fn of_all(replicas: Replicas, name: &str) -> String {
     format!("{name} has {} of {} running.", replicas.running, counted(replicas.desired, "task"))
 }
 
-/// How a job stands.
+/// Describes a job's status.
 fn job(view: &View<'_>, service: &Service, completed: usize, running: usize) -> String {
     let (name, next) = (&service.spec.name, Schedule::of(&service.spec.labels).ok().flatten());
     let next = next.and_then(|schedule| schedule.next(service.updated_at.max(view.now)));
@@ -161,7 +161,7 @@ fn job(view: &View<'_>, service: &Service, completed: usize, running: usize) -> 
     format!("{name} is a job: {completed}{wanted} completed, {running} running.{next}")
 }
 
-/// Why no board has a task of a global service.
+/// Why no node has a task of a global service.
 fn refusals(view: &View<'_>, service: &Service) -> Vec<Fact> {
     let refused = view.boards.iter().filter_map(|board| {
         let slot = Slot::Node(board.node.id);

@@ -36,14 +36,14 @@ pub fn why_task(state: &ClusterState, now: Timestamp, task: &Task) -> Explanatio
     Explanation { name, answer, is_fine: standing.is_fine, facts }
 }
 
-/// How a task stands.
+/// A task's status summary.
 pub(super) struct Standing {
     pub(super) is_fine: bool,
     /// `runs on pi-1 for 4 min`
     pub(super) text: String,
 }
 
-/// How a task stands, and what it waits for.
+/// Describes a task's status and what it waits for.
 pub(super) fn standing(view: &View<'_>, task: &Task) -> Standing {
     let status = &task.status;
     let board = view.board_of(task);
@@ -82,7 +82,7 @@ pub(super) fn standing(view: &View<'_>, task: &Task) -> Standing {
     Standing { is_fine, text }
 }
 
-/// Why a task on a lost board was not replaced.
+/// Why a task on a lost node was not replaced.
 fn kept(view: &View<'_>, task: &Task, on: &str) -> String {
     let mut volumes = view.state.volumes().of_task(task).filter_map(|(_, volume)| volume);
     let outage = volumes.find_map(|volume| view.state.volume_outage(volume));
@@ -130,7 +130,7 @@ fn ended(view: &View<'_>, task: &Task, on: &str) -> Standing {
     Standing { is_fine: is_good, text: format!("{what} {on}{error}{next}") }
 }
 
-/// How it came that there is this task, unless its slot was new.
+/// Why the task was created, unless its slot was new.
 fn origin(view: &View<'_>, task: &Task) -> Option<String> {
     let before = before(view.state, task);
     let from = before.and_then(|before| view.board_of(before));
@@ -151,7 +151,7 @@ fn origin(view: &View<'_>, task: &Task) -> Option<String> {
     })
 }
 
-/// Why a board does not keep its tasks, if that can still be seen.
+/// Why a node does not keep its tasks, if that can still be seen.
 fn departure(board: &Board<'_>) -> String {
     let node = board.node;
     match (board.state, node.spec.availability) {
@@ -162,7 +162,7 @@ fn departure(board: &Board<'_>) -> String {
     }
 }
 
-/// Why a task is on its board, and what the other boards say to it now.
+/// Why a task is on its node, and whether the other nodes could run it.
 fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
     let own = view.board_of(task);
     if let (Slot::Node(_), Some(board)) = (task.slot, own) {
@@ -177,7 +177,7 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
     }
     let mut facts = Vec::new();
     let mut could = 0;
-    // Where its volume is, or the board that the slot is of: no other is asked.
+    // A slot that is pinned by a volume or is global has only one candidate.
     let only = match task.slot {
         Slot::Node(node) => Some(node),
         Slot::Replica(_) => view.state.required_node(service, task.slot).map(|node| node.id),
@@ -215,7 +215,7 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
     facts
 }
 
-/// What each board says to one more task in a slot of a service; `None` if it can take it.
+/// Each node's reason to reject another task for a slot; `None` if it fits.
 pub(super) fn objections<'v, 'a>(
     view: &'v View<'a>,
     service: &'v Service,

@@ -41,7 +41,7 @@ fn a_service_that_runs_says_where() {
 }
 
 #[test]
-fn a_task_without_a_place_says_what_each_board_lacks() {
+fn a_task_without_a_place_says_what_each_node_lacks() {
     let mut world = World::new(2);
     world.drain(1);
     let mut large = spec("large", 1);
@@ -65,7 +65,7 @@ fn a_task_without_a_place_says_what_each_board_lacks() {
 }
 
 #[test]
-fn a_task_says_where_it_came_from_and_who_else_could_have_it() {
+fn a_task_explains_its_origin_and_alternative_nodes() {
     let mut world = World::new(3);
     world.drain(1);
     world.drain(3);
@@ -86,7 +86,7 @@ fn a_task_says_where_it_came_from_and_who_else_could_have_it() {
             "pi-3: it is drained",
         ]
     );
-    // What the leader decided concerns the board that was left, and the new one.
+    // What the leader decided concerns the node that was left, and the new one.
     let task = world.claims(service)[0].id;
     let reason = Reason { subject: Subject::Task(task), text: "web.1 moves to pi-1".to_owned() };
     let decision = Decision { at: world.now, reason };
@@ -100,7 +100,7 @@ fn a_task_says_where_it_came_from_and_who_else_could_have_it() {
     .map(|subject| decision.concerns(subject, &world.state))
     .into();
     assert_eq!(concerned, [true, true, false, true, true]);
-    // So does what became of that board, to who had to leave it.
+    // The node's failure concerns the tasks that had to leave it.
     let reason = Reason { subject: Subject::Node(id(2)), text: "pi-2 is down".to_owned() };
     let decision = Decision { at: world.now, reason };
     let concerned = [Subject::Service(service), Subject::Task(task), Subject::Node(id(1))]
@@ -133,7 +133,7 @@ fn a_task_that_failed_says_how_and_whether_another_follows() {
 }
 
 #[test]
-fn a_global_service_that_no_board_may_have_says_why() {
+fn a_global_service_that_no_node_may_have_says_why() {
     let mut world = World::new(1);
     let mut everywhere = spec("everywhere", 1);
     everywhere.mode = ServiceMode::Global;
@@ -154,7 +154,7 @@ fn a_global_service_that_no_board_may_have_says_why() {
 }
 
 #[test]
-fn a_board_says_how_it_stands_and_what_waits_for_it() {
+fn a_node_explains_its_state_and_waiting_tasks() {
     let mut world = World::new(2);
     let mut everywhere = spec("everywhere", 1);
     everywhere.mode = ServiceMode::Global;

@@ -1,8 +1,8 @@
-//! Texts in the size that fits into a sentence.
+//! Formatting of sentence fragments.
 
 use std::time::Duration;
 
-/// How long something is so: `12 s`, `4 min`, `3 h`, `2 days`.
+/// Formats a duration: `12 s`, `4 min`, `3 h`, `2 days`.
 pub(super) fn span(duration: Duration) -> String {
     let seconds = duration.as_secs();
     match seconds {
@@ -13,7 +13,7 @@ pub(super) fn span(duration: Duration) -> String {
     }
 }
 
-/// A text behind a colon, in one line, and without what a terminal would follow; nothing if there is none.
+/// Formats `: text` on one line without control characters; empty if the text is.
 pub(crate) fn because(text: &str) -> String {
     let is_gap = |letter: char| letter.is_whitespace() || letter.is_control();
     let words: Vec<&str> = text.split(is_gap).filter(|word| !word.is_empty()).collect();

@@ -1,8 +1,8 @@
-//! A segment of Ethernet with boards on it that announce themselves, join, found and dissolve.
+//! A segment of Ethernet with nodes on it that announce themselves, join, found and dissolve.
 //!
-//! As mDNS does it: a board announces itself twice when it starts or changes, and queries at
-//! growing intervals, which makes every other board announce itself. Each receiver of a message
-//! may lose it or get it late.
+//! As mDNS does it: a node announces itself twice when it starts or changes, and queries at growing
+//! intervals, which makes every other node announce itself. Each receiver of a message may lose it
+//! or get it late.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use bramble_cluster::{ClusterId, NodeId, Timestamp};
 
 use super::super::{ClusterFacts, ClusterStatus, FoundingStep, Neighbour, decide};
 
-/// How often boards look, in milliseconds.
+/// The poll interval, in milliseconds.
 const STEP: u64 = 20;
 /// How long an admission takes, in milliseconds.
 const JOINING: u64 = 100;
@@ -21,7 +21,7 @@ pub(super) struct Weather {
     pub(super) loss_percent: u64,
     pub(super) delay_max: u64,
     pub(super) refusal_percent: u64,
-    /// Until then, boards with odd ids and boards with even ids do not hear each other.
+    /// Until then, nodes with odd ids and nodes with even ids do not hear each other.
     pub(super) split_until: u64,
 }
 
@@ -106,7 +106,7 @@ impl Ether {
         }
     }
 
-    /// Whether all boards are members of the same cluster and one of them leads.
+    /// Whether all nodes are members of the same cluster and one of them leads.
     pub(super) fn is_one_cluster(&self) -> bool {
         let first = self.boards.values().next().and_then(|board| board.cluster);
         first.is_some()
@@ -203,7 +203,7 @@ impl Ether {
             FoundingStep::Found => {
                 let cluster = ClusterFacts {
                     id: ClusterId::from_random(u128::from(self.draw(u64::MAX))),
-                    // Boards have no clock of their own worth the name: any time may stand here.
+                    // Boards have no reliable clock, so the time is arbitrary.
                     founded_at: Timestamp::from_millis(self.draw(1_000)),
                     is_used: false,
                 };
@@ -231,7 +231,7 @@ impl Ether {
         if has_leader && !is_refused {
             self.change(id, cluster, false);
         } else {
-            // An answer tells what the other board is now.
+            // The response carries the peer's current state.
             let (now_cluster, is_manager) =
                 (self.boards[&via].cluster, self.boards[&via].is_leader);
             let board = self.boards.get_mut(&id).expect("a board");

@@ -1,5 +1,5 @@
-//! Properties of whole runs: a simulated board does what it is told, while orders change, time
-//! passes, containers end and the quorum comes and goes.
+//! Property tests of a simulated node under changing assignments, passing time, container exits and
+//! quorum loss.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::super::{NodeAction, Observed, Phase, Reported, plan_node};
 use super::{NOW, id, millis, order, spec};
 use crate::timing::{CUT_OFF_AFTER, DOWN_AFTER};
 
-/// What happens to the board, one after the other.
+/// What happens to the node, one after the other.
 #[derive(Debug, Clone)]
 enum Event {
     /// The leader wants a task to run.
@@ -49,7 +49,7 @@ fn event() -> impl Strategy<Value = Event> {
 
 struct Board {
     now: Timestamp,
-    /// Even tasks must not run twice.
+    /// Even-numbered tasks must not run twice.
     orders: BTreeMap<TaskId, AssignedTask>,
     wanted: BTreeMap<u128, u128>,
     drawn: u128,
@@ -232,19 +232,19 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn a_board_does_what_it_is_told(events in proptest::collection::vec(event(), 1..60)) {
+    fn a_node_converges_to_its_assignment(events in proptest::collection::vec(event(), 1..60)) {
         let mut board = Board::new();
         for event in &events {
             board.happen(event);
         }
-        // A container is started once in a life of the board; a power failure hides from it what
-        // the leader was not told either.
+        // A container starts once per boot. After a power cut, the node cannot know of an
+        // unreported start.
         let failures = events.iter().filter(|event| matches!(event, Event::PowerLoss)).count();
         for starts in board.starts.values() {
             assert!(*starts as usize <= 1 + failures, "started {starts} times");
         }
 
-        // With the quorum back, everything comes to rest, and the cluster knows where it is.
+        // Once quorum returns, the node converges and all states are reported.
         for _ in 0..10 {
             board.happen(&Event::Pass { milliseconds: 2_000, is_confirmed: true });
             board.acknowledge();

@@ -11,7 +11,7 @@ fn unhealthy() -> Health {
 }
 
 #[test]
-fn a_tested_task_counts_as_starting_until_it_works() {
+fn a_task_is_starting_until_healthy() {
     let orders = assignment(vec![order(1, DesiredState::Running, TaskState::Preparing)]);
     let told = |health| {
         let plan = plan_node(&orders, &tested(running(), health), NOW + millis(500));
@@ -25,7 +25,7 @@ fn a_tested_task_counts_as_starting_until_it_works() {
 }
 
 #[test]
-fn a_task_that_no_longer_works_is_stopped_and_has_failed() {
+fn an_unhealthy_task_is_stopped_and_fails() {
     let orders = assignment(vec![order(1, DesiredState::Running, TaskState::Running)]);
     let plan = plan_node(&orders, &tested(running(), unhealthy()), NOW);
     assert_eq!(plan.actions, [signal(StopReason::Unhealthy)]);
@@ -36,7 +36,7 @@ fn a_task_that_no_longer_works_is_stopped_and_has_failed() {
 }
 
 #[test]
-fn a_board_that_is_cut_off_stops_nothing_for_its_health() {
+fn a_partitioned_node_keeps_unhealthy_tasks() {
     let orders = assignment(vec![order(1, DesiredState::Running, TaskState::Running)]);
     let observed = Observed { confirmed_at: None, ..tested(running(), unhealthy()) };
     assert_eq!(plan_node(&orders, &observed, NOW).actions, [], "nobody would replace it");

@@ -64,7 +64,7 @@ fn a_changed_job_runs_again_whatever_is_left_of_its_last_run() {
 }
 
 #[test]
-fn a_global_job_runs_once_on_every_board_and_on_a_new_one() {
+fn a_global_job_runs_once_on_every_node_and_on_a_new_one() {
     let mut world = World::new(2);
     let service = world.create(job(ServiceMode::GlobalJob));
     assert_eq!(end(&mut world, service, TaskState::Complete), 2);

@@ -7,7 +7,7 @@ use crate::{
     world::{World, id, spec},
 };
 
-/// Board 2 of two lost, its tasks moved to board 1, and board 2 back.
+/// Node 2 has returned after its tasks failed over to node 1.
 fn returned(replicas: u32) -> (World, bramble_cluster::ServiceId) {
     let mut world = World::new(2);
     let service = world.create(spec("web", replicas));
@@ -20,14 +20,14 @@ fn returned(replicas: u32) -> (World, bramble_cluster::ServiceId) {
 }
 
 #[test]
-fn a_returning_board_gets_nothing_until_it_has_proved_itself() {
+fn a_returning_node_gets_nothing_until_it_has_proved_itself() {
     let (mut world, service) = returned(4);
     world.live_for(REBALANCE_AFTER - Duration::from_millis(500));
     assert_eq!(world.spread(service), [4, 0]);
 }
 
 #[test]
-fn a_returning_board_gets_its_share_one_task_at_a_time() {
+fn a_returning_node_gets_its_share_one_task_at_a_time() {
     let (mut world, service) = returned(4);
     world.live_for(REBALANCE_AFTER);
     assert_eq!(world.spread(service), [3, 1]);
@@ -42,7 +42,7 @@ fn a_returning_board_gets_its_share_one_task_at_a_time() {
 }
 
 #[test]
-fn a_move_for_balance_starts_before_it_stops() {
+fn rebalancing_is_start_first() {
     let (mut world, service) = returned(4);
     world.pass(REBALANCE_AFTER);
     world.settle();
@@ -53,7 +53,7 @@ fn a_move_for_balance_starts_before_it_stops() {
 }
 
 #[test]
-fn a_move_that_fails_is_given_up_and_the_board_left_alone() {
+fn a_move_that_fails_is_given_up_and_the_node_left_alone() {
     let (mut world, service) = returned(4);
     world.pass(REBALANCE_AFTER);
     world.settle();
@@ -86,7 +86,7 @@ fn a_single_replica_is_not_moved_for_balance_unless_it_may_overlap() {
 }
 
 #[test]
-fn boards_are_balanced_across_services_too() {
+fn nodes_are_balanced_across_services_too() {
     let mut world = World::new(3);
     world.drain(3);
     let services = ["a", "b", "c"].map(|name| world.create(spec(name, 2)));

@@ -74,7 +74,7 @@ fn a_delay_that_was_asked_for_does_not_grow() {
 }
 
 #[test]
-fn the_condition_decides_which_endings_are_followed() {
+fn the_condition_selects_which_exits_restart() {
     use RestartCondition::{Any, None, OnFailure};
     use TaskState::{Complete, Failed, Rejected};
     for (condition, state, expected) in [
@@ -92,12 +92,12 @@ fn the_condition_decides_which_endings_are_followed() {
 }
 
 #[test]
-fn what_its_board_stopped_unasked_is_replaced_whatever_the_condition() {
+fn a_task_stopped_by_its_node_is_always_replaced() {
     assert!(is_replaced(RestartCondition::None, TaskState::Shutdown));
 }
 
 #[test]
-fn there_are_at_most_so_many_attempts() {
+fn restart_attempts_are_limited() {
     let policy = RestartPolicy { max_attempts: 2, ..RestartPolicy::default() };
     let (mut world, service) = world(policy);
     assert!(end(&mut world, service, TaskState::Failed).is_some());

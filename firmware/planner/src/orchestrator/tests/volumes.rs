@@ -1,4 +1,4 @@
-//! Tasks with a local volume belong to the board that has their data.
+//! Tasks with a local volume belong to the node that has their data.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,7 +25,7 @@ fn with_volume(name: &str, replicas: u32) -> bramble_cluster::ServiceSpec {
     spec
 }
 
-/// Three boards, and a database that runs on the second one.
+/// Three nodes, and a database that runs on the second one.
 fn database() -> (World, ServiceId) {
     let mut world = World::new(3);
     world.change_node(1, |spec| spec.availability = Availability::Pause);
@@ -50,7 +50,7 @@ fn let_leave(world: &mut World, service: ServiceId, value: &str) {
 }
 
 #[test]
-fn a_task_with_a_local_volume_waits_for_its_lost_board_and_says_so() {
+fn a_task_with_a_local_volume_waits_for_its_lost_node_and_says_so() {
     let (mut world, service) = database();
     let before = only_claim(&world, service);
     world.lose(2);
@@ -65,13 +65,13 @@ fn a_task_with_a_local_volume_waits_for_its_lost_board_and_says_so() {
 }
 
 #[test]
-fn a_task_whose_board_lost_power_starts_there_again_with_its_volume() {
+fn a_task_whose_node_lost_power_starts_there_again_with_its_volume() {
     let (mut world, service) = database();
     let before = only_claim(&world, service);
     world.lose(2);
     world.live_for(Duration::from_secs(10));
     world.hear(2);
-    // What a board says that finds nothing of it.
+    // The report of a node that no longer finds the container.
     world.report(&before, TaskState::Shutdown);
     world.live_for(Duration::from_secs(1));
     assert_ne!(only_claim(&world, service).id, before.id);
@@ -79,7 +79,7 @@ fn a_task_whose_board_lost_power_starts_there_again_with_its_volume() {
 }
 
 #[test]
-fn no_lost_board_is_given_up_while_it_has_a_volume() {
+fn no_lost_node_is_given_up_while_it_has_a_volume() {
     let (mut world, service) = database();
     world.lose(2);
     world.live();
@@ -140,7 +140,7 @@ fn a_task_waits_after_its_node_was_removed_until_it_may_leave() {
 }
 
 #[test]
-fn a_task_stops_on_a_drained_board_and_starts_there_when_it_is_active_again() {
+fn a_task_stops_on_a_drained_node_and_starts_there_when_it_is_active_again() {
     let (mut world, service) = database();
     world.drain(2);
     world.live_for(Duration::from_secs(60));
@@ -196,7 +196,7 @@ fn a_new_version_starts_where_the_volume_is() {
 }
 
 #[test]
-fn a_roll_out_goes_on_without_a_lost_board_and_ends_when_it_is_back() {
+fn a_roll_out_goes_on_without_a_lost_node_and_ends_when_it_is_back() {
     let mut world = World::new(3);
     let service = world.create(with_volume("db", 3));
     world.live();
@@ -247,7 +247,7 @@ fn a_plan_that_does_not_know_of_the_volume_yet_is_refused() {
         planned_at: Version(0),
         addresses: Vec::new(),
     };
-    // The container ran, and its report was on its way when the board was lost.
+    // The container ran, and its report was on its way when the node was lost.
     world.report(&task, TaskState::Running);
     let commands = vec![Command::CreateTask(Box::new(new.clone()))];
     let outcomes = world.state.apply(&bramble_cluster::Entry { at: world.now, commands });

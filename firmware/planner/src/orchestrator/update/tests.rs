@@ -37,7 +37,7 @@ fn updated(world: &World, service: ServiceId) -> usize {
         .count()
 }
 
-/// Lives on, but new tasks of the roll-out fail instead of running.
+/// Runs the cluster with every new task of the rollout failing.
 fn live_failing(world: &mut World, service: ServiceId) {
     for _ in 0..200 {
         world.settle();
@@ -170,7 +170,7 @@ fn start_first_never_has_fewer_than_all_running() {
 }
 
 #[test]
-fn start_first_gives_way_where_a_board_has_no_room_for_two() {
+fn start_first_gives_way_where_a_node_has_no_room_for_two() {
     let mut world = World::new(1);
     let mut big = spec("big", 1);
     big.update.order = UpdateOrder::StartFirst;
@@ -199,7 +199,7 @@ fn a_failing_update_pauses_after_the_first_slot() {
 }
 
 #[test]
-fn a_paused_update_goes_on_when_a_person_says_so_but_not_by_scaling() {
+fn a_paused_update_resumes_on_request_but_not_on_scaling() {
     let mut world = World::new(2);
     let service = rolling(&mut world, 4, |_| {});
     live_failing(&mut world, service);
@@ -325,7 +325,7 @@ fn an_update_that_only_changes_placement_leaves_alone_what_is_placed_well() {
 }
 
 #[test]
-fn a_task_nobody_can_place_does_not_hold_up_its_own_correction() {
+fn an_unschedulable_task_does_not_block_its_own_update() {
     let mut world = World::new(1);
     let mut big = spec("big", 2);
     Arc::make_mut(&mut big.task).resources.reserved_memory_bytes = 4096 * MIB;
@@ -339,7 +339,7 @@ fn a_task_nobody_can_place_does_not_hold_up_its_own_correction() {
 }
 
 #[test]
-fn a_global_service_rolls_and_passes_over_a_board_that_is_down() {
+fn a_global_service_rolls_and_passes_over_a_node_that_is_down() {
     let mut world = World::new(3);
     let mut everywhere = spec("agent", 0);
     everywhere.mode = ServiceMode::Global;
@@ -370,7 +370,7 @@ fn fifty_slots_roll_in_as_many_rounds_as_there_are_steps() {
     assert!(entries <= 102, "stop, start, and one to say it is done: {entries}");
 }
 
-/// A service of two replicas that fill the only board; updates start first.
+/// A service of two replicas that fill the only node; updates start first.
 fn on_a_full_board(world: &mut World) -> ServiceId {
     let mut web = spec("web", 2);
     Arc::make_mut(&mut web.task).resources.reserved_memory_bytes = 512 * MIB;
@@ -401,7 +401,7 @@ fn an_update_taken_back_before_its_successor_ran_leaves_the_running_tasks_alone(
 }
 
 #[test]
-fn a_waiting_successor_beside_a_running_task_takes_a_lane_of_the_next_roll_out() {
+fn a_pending_successor_counts_towards_the_next_rollouts_parallelism() {
     let mut world = World::new(1);
     let service = on_a_full_board(&mut world);
     for revision in 1..5 {
@@ -433,7 +433,7 @@ fn a_task_of_a_roll_out_that_is_lost_before_it_ran_keeps_its_slot_busy() {
     let claims = world.claims(service);
     let first = claims.iter().find(|task| task.cause == TaskCause::Updated).unwrap();
     let lost = first.node.unwrap().bits();
-    // The leader's own board is never down.
+    // The leader's own node is never down.
     world.heard.leader = crate::world::id(if lost == 1 { 2 } else { 1 });
     world.lose(lost);
     world.settle();
@@ -462,7 +462,7 @@ fn a_successor_of_an_earlier_roll_out_that_is_wanted_again_keeps_its_slot_busy()
 }
 
 #[test]
-fn a_waiting_successor_that_nobody_wants_and_that_gets_no_lane_is_forgotten() {
+fn an_outdated_pending_successor_beyond_parallelism_is_removed() {
     let mut world = World::new(1);
     let service = on_a_full_board(&mut world);
     world.change(service, |spec| {

@@ -68,7 +68,7 @@ fn a_label_that_is_not_there_is_unequal_to_everything() {
 }
 
 #[test]
-fn one_of_the_platforms_has_to_be_the_boards() {
+fn one_platform_must_match_the_node() {
     let platform =
         |os: &str, name: &str| Platform { os: os.to_owned(), architecture: name.to_owned() };
     let is_for =
@@ -81,7 +81,7 @@ fn one_of_the_platforms_has_to_be_the_boards() {
 }
 
 #[test]
-fn what_is_unmet_reads_as_a_sentence() {
+fn unmet_constraints_read_as_sentences() {
     use ConstraintOperator::{Equal, NotEqual};
     for (attribute, operator, is_one, expected) in [
         ("node.labels.room", Equal, true, "does not have label room=x"),
@@ -99,7 +99,7 @@ fn what_is_unmet_reads_as_a_sentence() {
 }
 
 #[test]
-fn amounts_are_written_as_people_say_them() {
+fn amounts_are_human_readable() {
     for (count, text) in [
         (0, "0 B"),
         (512, "512 B"),

@@ -3,7 +3,7 @@ use bramble_cluster::{Placement, SpreadPreference};
 use super::{TaskCounts, spread};
 use crate::{draft::Draft, liveness, view::View, world::World};
 
-/// Four boards, two rooms with two shelves each.
+/// Four nodes, two rooms with two shelves each.
 fn shelves() -> World {
     let mut world = World::new(4);
     for (board, room, shelf) in
@@ -33,7 +33,7 @@ fn task_counts(claims: &[u32]) -> TaskCounts {
     }
 }
 
-/// Runs a check on the boards of a world.
+/// Runs a check on the nodes of a world.
 fn with_boards(world: &World, check: impl FnOnce(&View<'_>)) {
     let mut draft = Draft::new(&world.state, world.now);
     let verdicts = liveness::judge(&world.state, &world.heard, &mut draft);
@@ -50,7 +50,7 @@ fn a_group_is_counted_within_the_groups_before_it() {
 }
 
 #[test]
-fn boards_without_the_label_are_a_group_of_their_own() {
+fn nodes_without_the_label_are_a_group_of_their_own() {
     let mut world = World::new(3);
     world.label(1, "room", "attic");
     with_boards(&world, |view| {
@@ -78,7 +78,7 @@ fn a_move_is_a_gain_only_where_it_makes_a_count_more_even() {
 }
 
 #[test]
-fn a_gain_for_a_preference_is_worth_more_than_one_for_the_boards() {
+fn a_gain_for_a_preference_is_worth_more_than_one_for_the_nodes() {
     with_boards(&shelves(), |view| {
         let claims = [3, 0, 1, 0];
         let task_counts = task_counts(&claims);
