@@ -1,4 +1,4 @@
-//! The volumes of this board, for whoever looks after them by hand.
+//! Management operations on this node's volumes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,27 +20,27 @@ use crate::{
     },
 };
 
-/// A volume of this board.
+/// A volume of this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Volume {
     /// Its name.
     pub name: String,
     /// Labels on it.
     pub labels: Labels,
-    /// What is mounted there, by the options of Docker's `local` driver; without any, it is a folder.
+    /// The mount options of Docker's `local` driver; empty for a plain directory.
     pub options: Labels,
     /// When it was made.
     pub created_at: Timestamp,
     /// Where its files are.
     pub path: PathBuf,
-    /// How its last scheduled backup went, if there was one.
+    /// The outcome of the last scheduled backup.
     pub backup: Option<BackupRecord>,
-    /// Whether it is a copy that came from another board and that nothing has used: if that board was lost on
-    /// the way, the volume is still there.
+    /// Whether it is a migrated copy that was never used. If the source node failed during the
+    /// migration, the current copy is still there.
     pub is_unused_copy: bool,
 }
 
-/// The volumes of this board. Cheap to clone; all clones are the same.
+/// The volumes of this node. Cheap to clone; all clones are the same.
 #[derive(Debug, Clone)]
 pub struct VolumeStore {
     layout: Layout,
@@ -49,39 +49,40 @@ pub struct VolumeStore {
 /// A volume could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum CreateVolumeError {
-    /// No volume can have that name.
+    /// The name is invalid.
     #[error(
         "invalid volume name {name:?}: use letters, digits, `_`, `.` and `-`, starting with a \
          letter or digit"
     )]
     Name {
-        /// What was asked for.
+        /// The requested name.
         name: String,
     },
-    /// Its options make no sense.
+    /// The driver options are invalid.
     #[error(transparent)]
     Options(#[from] OptionError),
-    /// The disk refused.
+    /// An I/O operation failed.
     #[error(transparent)]
     Volume(#[from] VolumeError),
 }
 
 impl VolumeStore {
-    /// The volumes of a board.
+    /// The volumes of a node.
     pub fn new(layout: Layout) -> Self {
         Self { layout }
     }
 
-    /// Removes what an earlier daemon had begun to make or to remove, before anybody uses a volume. Blocks.
+    /// Cleans up a previous daemon's interrupted creations and removals. Call it before any volume
+    /// is used. Blocks.
     pub fn clean(&self) {
         volumes::clean(&self.layout.volumes());
     }
 
-    /// Creates a volume; one that is there stays as it is. Without a name it gets one, and a label that says
-    /// so.
+    /// Creates a volume unless it exists. An empty name creates an anonymous volume with a
+    /// generated name and a label.
     ///
     /// # Errors
-    /// If name or options make no sense, or the disk refuses.
+    /// If the name or options are invalid, or on an I/O error.
     pub async fn create(
         &self,
         name: &str,
@@ -105,10 +106,11 @@ impl VolumeStore {
         .await
     }
 
-    /// Makes a volume for a container that has not run yet, and fills it with what its image has at `target`.
+    /// Creates a volume for a container that has not run yet, and populates it from `target` in the
+    /// image.
     ///
     /// # Errors
-    /// If the disk refuses.
+    /// On an I/O error.
     pub async fn make(
         &self,
         name: &str,
@@ -173,7 +175,7 @@ impl VolumeStore {
         home.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Which containers use which volume, ended ones included as long as their files are there.
+    /// The containers that use each volume, including exited ones whose bundles still exist.
     pub async fn users(&self) -> BTreeMap<String, BTreeSet<ContainerId>> {
         self.run(|layout| {
             let mut users: BTreeMap<String, BTreeSet<ContainerId>> = BTreeMap::new();
@@ -192,7 +194,7 @@ impl VolumeStore {
         self.size_within(volume, Duration::MAX).await
     }
 
-    /// The same; `None` as well if there are more files than can be counted in that time.
+    /// The size of a volume's files; `None` for a mount, or if counting exceeds `time`.
     pub async fn size_within(&self, volume: &Volume, time: Duration) -> Option<u64> {
         if !volume.options.is_empty() {
             return None;
@@ -214,10 +216,10 @@ impl VolumeStore {
         size(directory, || Instant::now() <= deadline)
     }
 
-    /// Remembers how a backup of a volume went, if the volume is still there.
+    /// Records a backup's outcome, if the volume still exists.
     ///
     /// # Errors
-    /// If the disk refuses.
+    /// On an I/O error.
     pub async fn note_backup(&self, name: &str, record: BackupRecord) -> io::Result<()> {
         let name = name.to_owned();
         self.run(move |layout| {
@@ -227,11 +229,11 @@ impl VolumeStore {
         .await
     }
 
-    /// Removes a volume with all its files; what it was a mount of stays as it is. Says whether there was
-    /// one. Nobody may use it.
+    /// Removes an unused volume and its files, but not the source of a mount. Returns whether it
+    /// existed.
     ///
     /// # Errors
-    /// If the disk refuses, or somebody uses it after all.
+    /// If it is in use, or on an I/O error.
     pub async fn remove(&self, name: &str) -> Result<bool, VolumeError> {
         let name = name.to_owned();
         self.run(move |layout| match volumes::is_name(&name) {
@@ -255,7 +257,7 @@ fn read(folder: &Path, name: &str) -> Volume {
     Volume { name: name.to_owned(), labels, options, created_at, path, backup, is_unused_copy }
 }
 
-/// The volumes that a container sees.
+/// The volumes that a container mounts.
 pub(crate) fn mounted(layout: &Layout, id: ContainerId) -> BTreeSet<String> {
     let Ok(spec) = RuntimeSpec::load(layout, id) else { return BTreeSet::new() };
     let folder = layout.volumes();
@@ -271,14 +273,14 @@ pub fn directory_size(directory: &Path) -> u64 {
     size(directory.to_owned(), || true).unwrap_or(0)
 }
 
-/// The bytes of all files in a folder, each counted once; `None` if the time is over before.
+/// The total size of a directory's files, counting hard links once; `None` on timeout.
 fn size(folder: PathBuf, has_time: impl Fn() -> bool) -> Option<u64> {
     let (mut folders, mut seen, mut bytes) = (vec![folder], BTreeSet::new(), 0);
     while let Some(folder) = folders.pop() {
         if !has_time() {
             return None;
         }
-        // What is removed meanwhile has no size.
+        // Skip entries that are removed concurrently.
         let entries = fs::read_dir(folder).into_iter().flatten();
         let stats = entries.filter_map(|entry: io::Result<fs::DirEntry>| {
             let entry = entry.ok()?;
@@ -304,7 +306,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_volume_is_what_it_was_created_as() {
+    async fn a_volume_keeps_its_creation_settings() {
         let base = tempfile::tempdir().unwrap();
         let store = VolumeStore::new(Layout::new(base.path(), base.path(), ""));
         let made = store.create("music", labels("room", "kitchen"), Labels::new()).await.unwrap();

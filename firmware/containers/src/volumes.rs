@@ -1,8 +1,8 @@
-//! Volumes: folders of the data directory that outlive their containers.
+//! Volumes: subdirectories of the data directory that outlive their containers.
 //!
-//! `volumes/<name>/data` is what a container sees; `volumes/<name>/volume.json` says what it is. A
-//! volume appears whole: it is made under another name and renamed. Whoever fills, mounts or removes one
-//! holds a lock on its folder.
+//! Containers mount `volumes/<name>/data`, and `volumes/<name>/volume.json` holds the metadata. A
+//! volume is created atomically, by renaming. Populating, mounting and removing one require a lock
+//! on its directory.
 
 mod about;
 mod copy;
@@ -35,15 +35,15 @@ pub use identity::VolumeIdentity;
 use replicated::{Backing, state_directory};
 pub use subpath::prepare_subpath;
 
-/// The label of a volume that nobody gave a name, as Docker has it.
+/// Docker's label for anonymous volumes.
 pub const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";
 /// Bytes in a volume's name.
 const NAME_BYTES: usize = 255;
-/// Names of volumes in the making, and of those that are being removed, begin with this: no name may.
+/// The prefix of volumes being created or removed. No valid name starts with it.
 const UNFINISHED: char = '.';
 /// Where a restore is staged inside a replicated volume, and where the previous release staged all.
 const REPLACEMENT: &str = "replacement";
-/// The file that says: the image's files are being copied into the volume.
+/// The marker file that exists while a volume is populated from an image.
 const FILLING: &str = "filling";
 
 /// A volume that must be there before the container starts.
@@ -53,9 +53,9 @@ pub(crate) struct NewVolume {
     pub(crate) name: String,
     /// Labels on it if it is made.
     pub(crate) labels: Labels,
-    /// What it is a mount of if it is made; without any it is a folder.
+    /// The mount options of Docker's `local` driver; empty for a plain directory.
     pub(crate) options: Labels,
-    /// Where the container sees it: the image's files there fill it while it is empty.
+    /// The image path from which it is populated while empty.
     pub(crate) fill_from: Option<PathBuf>,
 }
 
@@ -67,9 +67,9 @@ pub enum VolumeError {
     File {
         /// Its name.
         name: String,
-        /// What could not be written or read.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -79,7 +79,7 @@ pub enum VolumeError {
         /// Its name.
         name: String,
     },
-    /// It went to another board, where its tasks are to run.
+    /// It has migrated to another node.
     #[error("volume {name} has just moved to another node")]
     Gone {
         /// Its name.
@@ -111,12 +111,12 @@ pub enum VolumeError {
         /// Its name.
         name: String,
     },
-    /// It is to be mounted, and cannot be.
+    /// The mount failed.
     #[error("cannot mount volume {name}")]
     Mount {
         /// Its name.
         name: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: MountError,
     },
@@ -130,8 +130,8 @@ pub(crate) fn is_name(name: &str) -> bool {
         && name.bytes().all(is_inner)
 }
 
-/// The name of a container's own volume: 64 hexadecimal digits, as Docker has it. It follows from whose it
-/// is.
+/// The name of an anonymous volume: 64 hexadecimal digits, as in Docker, derived from the
+/// container's ID.
 pub fn anonymous_name(id: ContainerId, number: usize) -> String {
     format!("{}{number:032x}", own_prefix(id))
 }
@@ -145,13 +145,12 @@ pub(crate) fn data(volumes: &Path, name: &str) -> PathBuf {
     volumes.join(name).join("data")
 }
 
-/// Refuses options that make no sense.
+/// Validates driver options.
 pub(crate) fn check(options: &Labels) -> Result<(), OptionError> {
     Device::of(options).map(drop)
 }
 
-/// Makes a volume that is not there, mounts one that is to be mounted, and fills it from the image while it
-/// is empty.
+/// Creates and mounts a volume as needed, and populates it from the image if it is empty.
 pub(crate) fn ensure(
     layout: &Layout,
     id: ContainerId,
@@ -162,7 +161,7 @@ pub(crate) fn ensure(
     let _turn = taken(&volumes, volume)?;
     apply_options(&volumes, volume)?;
     mount(layout, id, name)?;
-    // From now on it is more than a copy that came from another board.
+    // It no longer counts as an unused migrated copy.
     let home = volumes.join(name);
     drop(fs::remove_file(home.join(relocation::ARRIVED)));
     let files = data(&volumes, name);
@@ -211,27 +210,27 @@ fn apply_options(volumes: &Path, volume: &NewVolume) -> Result<(), VolumeError> 
     About { options: options.clone(), ..about }.write(&home).map_err(fail(name, &home))
 }
 
-/// Makes a volume that is not there and fills it from the image, before any container has it.
+/// Creates a missing volume and populates it from the image, before any container uses it.
 pub(crate) fn make(volumes: &Path, rootfs: &Path, volume: &NewVolume) -> Result<(), VolumeError> {
     let _turn = taken(volumes, volume)?;
     let (home, files) = (volumes.join(&volume.name), data(volumes, &volume.name));
     fill(rootfs, volume, &home, &files).map_err(fail(&volume.name, &files))
 }
 
-/// Makes a volume that is not there, and locks it.
+/// Creates a volume if it is missing, and locks it.
 fn taken(volumes: &Path, volume: &NewVolume) -> Result<File, VolumeError> {
     let (name, home) = (&volume.name, volumes.join(&volume.name));
     loop {
         create(volumes, name, &About::new(volume.labels.clone(), volume.options.clone()))?;
         let turn = lock(&home).map_err(fail(name, &home))?;
-        // Somebody may have removed it meanwhile.
+        // It may have been removed while waiting for the lock.
         if home.exists() {
             return Ok(turn);
         }
     }
 }
 
-/// Mounts a volume that is a mount of something else, for a container. Who calls it holds the lock.
+/// Mounts a volume with driver options for a container. The caller holds the lock.
 fn mount(layout: &Layout, id: ContainerId, name: &str) -> Result<(), VolumeError> {
     let home = layout.volumes().join(name);
     let files = data(&layout.volumes(), name);
@@ -249,14 +248,14 @@ fn mount(layout: &Layout, id: ContainerId, name: &str) -> Result<(), VolumeError
     Ok(())
 }
 
-/// Mounts a volume for somebody who is no container, until [`release`].
+/// Mounts a volume outside any container, until [`release`].
 pub(crate) fn visit(layout: &Layout, visitor: ContainerId, name: &str) -> Result<(), VolumeError> {
     let home = layout.volumes().join(name);
     let _turn = lock(&home).map_err(fail(name, &home))?;
     mount(layout, visitor, name)
 }
 
-/// Makes an empty volume; one that is there stays as it is. Says whether it is new.
+/// Creates an empty volume unless it exists. Returns whether it is new.
 pub(crate) fn create(volumes: &Path, name: &str, about: &About) -> Result<bool, VolumeError> {
     let home = volumes.join(name);
     if home.exists() {
@@ -273,7 +272,7 @@ pub(crate) fn create(volumes: &Path, name: &str, about: &About) -> Result<bool, 
     // These describe the mount that caused the volume to be created.
     about.labels.retain(|key, _| key != CONTENT_LABEL && key != SUBPATH_LABEL);
     let made = about.write(&unfinished).and_then(|()| match fs::rename(&unfinished, &home) {
-        // Somebody else made it meanwhile.
+        // It was created concurrently.
         Err(_) if home.exists() => fs::remove_dir_all(&unfinished).map(|()| false),
         result => result.map(|()| true),
     });
@@ -285,7 +284,7 @@ pub(crate) fn create(volumes: &Path, name: &str, about: &About) -> Result<bool, 
 
 fn unfinished_name(name: &str) -> String {
     let draw = getrandom::u64().unwrap_or_else(|_| u64::from(std::process::id()));
-    // A name may be as long as a file's can be.
+    // A volume name may already have the maximum file name length.
     let beginning = &name[..name.len().min(NAME_BYTES / 2)];
     format!("{UNFINISHED}{beginning}-{draw:x}")
 }
@@ -301,15 +300,16 @@ fn lock(home: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// The folder that names the containers for which a volume is mounted. It is on memory, as mounts are.
+/// The directory that lists a mount's containers. It is on tmpfs, so a reboot clears it with the
+/// mounts.
 fn users(layout: &Layout, name: &str) -> PathBuf {
     layout.run_dir().join("mounted").join(name)
 }
 
-/// Copies what the image has there into an empty volume. What a lost daemon had begun is begun anew.
+/// Populates an empty volume from the image. An interrupted copy starts over.
 fn fill(rootfs: &Path, volume: &NewVolume, home: &Path, files: &Path) -> io::Result<()> {
     let Some(target) = &volume.fill_from else { return Ok(()) };
-    // What is mounted may be somebody else's: nothing is ever cleared there.
+    // A mount may hold foreign data, so it is never cleared.
     let (is_ours, filling) = (!is_mounted(files)?, state_directory(home).join(FILLING));
     if is_ours && filling.exists() {
         clear(files)?;
@@ -365,7 +365,7 @@ pub(crate) fn release(layout: &Layout, id: ContainerId) -> Result<(), VolumeErro
     Ok(())
 }
 
-/// Removes a volume with all its files; what was mounted stays as it is. Says whether there was one.
+/// Removes a volume and its files, but not the source of a mount. Returns whether it existed.
 pub(crate) fn remove(layout: &Layout, name: &str) -> Result<bool, VolumeError> {
     let volumes = layout.volumes();
     let home = volumes.join(name);
@@ -382,14 +382,14 @@ pub(crate) fn remove(layout: &Layout, name: &str) -> Result<bool, VolumeError> {
         unmounted.map_err(|source| VolumeError::Mount { name: name.to_owned(), source })?;
     }
     drop(fs::remove_dir_all(users(layout, name)));
-    // It is gone at once, or not at all.
+    // The rename makes the removal atomic.
     let unfinished = volumes.join(unfinished_name(name));
     fs::rename(&home, &unfinished).map_err(fail(name, &home))?;
     fs::remove_dir_all(&unfinished).map_err(fail(name, &unfinished))?;
     Ok(true)
 }
 
-/// Removes the volumes that were a container's own.
+/// Removes a container's anonymous volumes.
 pub(crate) fn remove_anonymous(layout: &Layout, id: ContainerId) -> Result<(), VolumeError> {
     let prefix = own_prefix(id);
     for name in names(&layout.volumes()).iter().filter(|name| name.starts_with(&prefix)) {
@@ -398,7 +398,7 @@ pub(crate) fn remove_anonymous(layout: &Layout, id: ContainerId) -> Result<(), V
     Ok(())
 }
 
-/// Removes what an earlier daemon had not finished.
+/// Removes the leftovers of interrupted operations.
 pub(crate) fn clean(volumes: &Path) {
     let entries = fs::read_dir(volumes).into_iter().flatten().flatten();
     for entry in entries.filter(|it| it.file_name().as_encoded_bytes().starts_with(b".")) {

@@ -1,8 +1,8 @@
-//! Holding a volume: whoever copies or replaces its files has it for himself.
+//! Volume locks, which give exclusive access for copying or replacing files.
 //!
-//! No container begins to use a volume that is held: who wants to waits. Those that use it already can be
-//! paused meanwhile. All of it ends with the [`HeldVolume`], and with the daemon: what an earlier one had
-//! paused goes on when the next connects.
+//! A container that would start using a locked volume waits, and its current users can be paused.
+//! Both end when the [`HeldVolume`] is dropped. After a daemon crash, the next daemon resumes the
+//! paused containers when it connects.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,21 +30,22 @@ use crate::{
     volumes::{self, replacement::Replacement},
 };
 
-/// How long somebody waits for a volume that another holds, or for containers that just start.
+/// The timeout for acquiring a lock, including the wait for starting containers.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long processes may take to stand still. One that waits for a disk does so when it has answered.
+/// The timeout for freezing a cgroup. A process blocked on disk I/O freezes only once that
+/// completes.
 const STANDSTILL: Duration = Duration::from_secs(10);
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
-/// How long a volume that went to another board is refused here. Whoever comes for it was sent before the
-/// cluster knew, and would begin with an empty one.
+/// How long a migrated volume's name is rejected here. A task assigned before the cluster recorded
+/// the move would otherwise start on an empty volume.
 const FORWARDING: Duration = Duration::from_secs(60);
 
-/// The volumes that are held.
+/// The volume locks.
 #[derive(Debug, Default)]
 pub(super) struct Holds {
-    /// Whoever makes or starts a container keeps it open; whoever takes a volume has it for an instant, so
-    /// that he sees all containers that use it.
+    /// Read-locked while a container is created or started. Locking a volume write-locks it
+    /// briefly, so that all the volume's users are visible.
     gate: RwLock<()>,
     names: watch::Sender<Names>,
     /// How many held volumes keep each container paused.
@@ -54,7 +55,7 @@ pub(super) struct Holds {
 #[derive(Debug, Default)]
 struct Names {
     held: BTreeSet<String>,
-    /// Those that went to another board, and when.
+    /// The volumes that migrated away, and when.
     gone: BTreeMap<String, Instant>,
 }
 
@@ -63,7 +64,7 @@ impl Holds {
         self.pauses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until nobody holds any of the volumes. Nobody takes one as long as the result lives.
+    /// Waits until none of the volumes is locked. The guard prevents new locks.
     pub(super) async fn pass(
         &self,
         mounts: impl Fn() -> Vec<Mounted>,
@@ -88,7 +89,7 @@ impl Holds {
                 return Ok(pass);
             }
             drop(pass);
-            // The sender lives as long as we do.
+            // `self` owns the sender, so this cannot fail.
             let _ = known.changed().await;
         }
     }
@@ -111,7 +112,7 @@ impl Holds {
         self.names.send_if_modified(|names| names.held.remove(name));
     }
 
-    /// From now on the volume is on another board.
+    /// Records that a volume migrated away.
     pub(super) fn has_gone(&self, name: &str) {
         self.names.send_modify(|names| {
             names.gone.retain(|_, at| at.elapsed() < FORWARDING);
@@ -119,7 +120,7 @@ impl Holds {
         });
     }
 
-    /// It is back.
+    /// Records that a volume is on this node again.
     pub(super) fn has_come(&self, name: &str) {
         self.names.send_if_modified(|names| names.gone.remove(name).is_some());
     }
@@ -131,10 +132,10 @@ impl Names {
     }
 }
 
-/// A volume cannot be held.
+/// A volume cannot be locked.
 #[derive(Debug, thiserror::Error)]
 pub enum HoldError {
-    /// Somebody else holds it.
+    /// Another operation holds the lock.
     #[error("volume {name} is being copied, restored or moved: try again when that has finished")]
     Busy {
         /// Its name.
@@ -145,7 +146,7 @@ pub enum HoldError {
     Volume(#[from] VolumeError),
 }
 
-/// A volume that no container begins to use.
+/// A lock that keeps new containers from using a volume.
 #[derive(Debug)]
 pub struct HeldVolume {
     pub(super) shared: Arc<Shared>,
@@ -156,20 +157,20 @@ pub struct HeldVolume {
     _visit: Option<VisitedVolume>,
 }
 
-/// A volume for somebody who is no container: what it is a mount of stays mounted as long as this lives.
+/// A temporary mount of a volume outside any container, released on drop.
 #[derive(Debug)]
 pub struct VisitedVolume {
     layout: Layout,
     name: String,
-    /// Stands for us among the containers that need it mounted.
+    /// A placeholder ID among the mount's users.
     visitor: ContainerId,
 }
 
 impl Keeper {
-    /// Takes a volume that is there for oneself. What it is a mount of is mounted.
+    /// Locks and mounts an existing volume.
     ///
     /// # Errors
-    /// If somebody else has it for long, or it cannot be mounted.
+    /// If the lock times out or the mount fails.
     pub async fn hold_volume(&self, name: &str) -> Result<HeldVolume, HoldError> {
         self.take_volume(name).await?;
         let mut held = self.held_volume(name);
@@ -217,10 +218,10 @@ impl Keeper {
         blocking(using).await
     }
 
-    /// Goes into a volume that is there, whoever uses it.
+    /// Mounts an existing volume temporarily, without locking it.
     ///
     /// # Errors
-    /// If it cannot be mounted.
+    /// If the mount fails.
     pub async fn visit_volume(&self, name: &str) -> Result<VisitedVolume, VolumeError> {
         let bits = || u128::from(getrandom::u64().unwrap_or_default());
         let visit = VisitedVolume {
@@ -237,7 +238,7 @@ impl Keeper {
         taken.map_err(|_| HoldError::Busy { name: name.to_owned() })
     }
 
-    /// The handle of one that is taken.
+    /// Creates the guard for an acquired lock.
     pub(super) fn held_volume(&self, name: &str) -> HeldVolume {
         let (shared, name) = (Arc::clone(&self.shared), name.to_owned());
         HeldVolume { shared, name, directory: None, paused: Vec::new(), _visit: None }
@@ -250,10 +251,10 @@ impl VisitedVolume {
         volumes::data(&self.layout.volumes(), &self.name)
     }
 
-    /// Opens a folder in it, which is made if it is not there. No link in the volume leads out of it. Blocks.
+    /// Opens or creates a directory in the volume. Symbolic links cannot escape it. Blocks.
     ///
     /// # Errors
-    /// If the disk refuses, or there is something else.
+    /// On an I/O error, or if the path is not a directory.
     pub fn folder(&self, path: &Path) -> io::Result<OwnedFd> {
         in_root::make_folders(&self.path(), path)?;
         self.open_folder(path)
@@ -294,7 +295,7 @@ impl HeldVolume {
         keeper.volume_users(&self.name, self.directory.clone()).await
     }
 
-    /// Returns when no container that runs uses it any more.
+    /// Waits until no running container uses it.
     pub async fn is_unused(&self) {
         let mut containers = self.shared.containers.clone();
         loop {
@@ -305,11 +306,11 @@ impl HeldVolume {
         }
     }
 
-    /// Stops the containers that use it where they are, for as long as it is held. Its files are then as
-    /// after a power cut that lost nothing which was written.
+    /// Freezes the volume's containers until the lock is released. Its files are then
+    /// crash-consistent and include every completed write.
     ///
     /// # Errors
-    /// If one does not stand still.
+    /// If a container does not freeze.
     pub async fn pause_users(&mut self) -> Result<(), CallError> {
         self.pause_users_except(&[]).await
     }
@@ -397,20 +398,20 @@ async fn stand_still(keeper: &Keeper, id: ContainerId) -> Result<(), CallError> 
     Ok(())
 }
 
-/// The folder with a file for each container that is paused while a volume is copied.
+/// The directory with a file for each container that is paused while a volume is copied.
 fn marks(layout: &Layout) -> PathBuf {
     layout.run_dir().join("paused")
 }
 
-/// Lets a container go on that was paused here.
+/// Resumes a container that a lock paused.
 fn go_on(layout: &Layout, id: ContainerId) {
     let cgroup = layout.container_cgroup(id);
-    // One that has ended has no cgroup any more.
+    // An exited container has no cgroup.
     let _ = Hierarchies::find().and_then(|all| all.freeze(&cgroup, false));
     let _ = fs::remove_file(marks(layout).join(id.to_string()));
 }
 
-/// Lets all containers go on that an earlier daemon had paused.
+/// Resumes all containers that a previous daemon paused.
 pub(super) fn let_go_on(layout: &Layout) {
     let entries = fs::read_dir(marks(layout)).into_iter().flatten().flatten();
     for id in entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()) {
@@ -427,7 +428,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_container_begins_to_use_a_volume_that_is_held() {
+    async fn a_locked_volume_blocks_new_containers() {
         let base = tempfile::tempdir().unwrap();
         let layout = Layout::new(base.path().join("run"), base.path(), "/");
         volumes::create(&layout.volumes(), "db", &Default::default()).unwrap();

@@ -1,4 +1,4 @@
-//! Volumes that leave for another board, or come from one. When and where to, others decide.
+//! The source and destination sides of a volume migration. The caller decides when and where.
 
 use std::{fs::File, io, path::PathBuf, sync::Arc};
 
@@ -39,10 +39,10 @@ impl Keeper {
         Ok(Some(ArrivingVolume { shared, name: name.to_owned(), home, replaces }))
     }
 
-    /// Removes a volume that came from another board, if nothing has used it. Says whether it did. Blocks.
+    /// Removes a migrated copy if it was never used, and returns whether it did. Blocks.
     ///
     /// # Errors
-    /// If the disk refuses.
+    /// On an I/O error.
     pub fn remove_arrival(&self, name: &str) -> Result<bool, VolumeError> {
         let is_copy =
             volumes::is_name(name) && relocation::is_unused_copy(&self.layout().volumes(), name);
@@ -51,17 +51,18 @@ impl Keeper {
 }
 
 impl HeldVolume {
-    /// It is on another board now: removes it, and refuses those who were sent here before. Blocks.
+    /// Removes a volume that has migrated, and rejects containers still assigned to it here.
+    /// Blocks.
     ///
     /// # Errors
-    /// If the disk refuses.
+    /// On an I/O error.
     pub fn go(self) -> Result<(), VolumeError> {
         self.shared.holds.has_gone(&self.name);
         volumes::remove(&self.shared.layout, &self.name).map(drop)
     }
 }
 
-/// A volume that comes from another board. What is not finished is nothing.
+/// An incoming volume migration. It is discarded unless finished.
 #[derive(Debug)]
 pub struct ArrivingVolume {
     shared: Arc<Shared>,
@@ -72,7 +73,7 @@ pub struct ArrivingVolume {
 }
 
 impl ArrivingVolume {
-    /// Where its files belong: into which folder, by which name.
+    /// The parent and the name of the directory to write the files to.
     pub fn place(&self) -> (PathBuf, &'static str) {
         (self.home.clone(), "data")
     }
@@ -94,10 +95,10 @@ impl ArrivingVolume {
         identity.write(&self.home)
     }
 
-    /// Gives it its name, when all of it is on the disk. Blocks.
+    /// Flushes the volume and renames it into place. Blocks.
     ///
     /// # Errors
-    /// If the disk refuses.
+    /// On an I/O error.
     pub fn finish(
         self,
         labels: Labels,
@@ -114,7 +115,7 @@ impl ArrivingVolume {
 
 impl Drop for ArrivingVolume {
     fn drop(&mut self) {
-        // It has another name if it was finished.
+        // A finished volume has been renamed, so this does nothing.
         let _ = std::fs::remove_dir_all(&self.home);
         self.shared.holds.give_back(&self.name);
     }
@@ -128,7 +129,7 @@ mod tests {
     use crate::{Layout, client::mounted::Mounted};
 
     #[tokio::test]
-    async fn who_comes_for_a_volume_that_went_gets_no_empty_one() {
+    async fn a_migrated_volume_is_not_recreated_empty() {
         let base = tempfile::tempdir().unwrap();
         let layout = Layout::new(base.path().join("run"), base.path(), "/");
         volumes::create(&layout.volumes(), "db", &About::default()).unwrap();

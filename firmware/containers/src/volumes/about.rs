@@ -1,4 +1,4 @@
-//! What a volume is: its `volume.json`.
+//! A volume's metadata: `volume.json`.
 
 use std::{fs, io, path::Path};
 
@@ -11,40 +11,40 @@ use crate::keeper::clock::now;
 const FILE: &str = "volume.json";
 const LOST: &str = "the volume's labels and driver options are lost; if it had options, remove it \
                     and create it again";
-/// How its last backup went.
+/// The file with the last backup's outcome.
 const BACKUP: &str = "backup.json";
 
-/// How the last scheduled backup of a volume went.
+/// The outcome of the last scheduled backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupRecord {
-    /// When it was to be made.
+    /// The scheduled time.
     pub due: Timestamp,
-    /// When that was last tried.
+    /// The time of the last attempt.
     pub tried_at: Timestamp,
-    /// When one was last made; the zeroth millisecond is never.
+    /// The time of the last success; zero if there was none.
     pub made_at: Timestamp,
-    /// Where that is.
+    /// That backup's location.
     pub file: String,
-    /// Its bytes.
+    /// Its size in bytes.
     pub bytes: u64,
     /// Why the last try failed, if it did.
     pub error: Option<String>,
 }
 
 impl BackupRecord {
-    /// Reads it from a volume's folder, if there is one.
+    /// Reads it from a volume's directory, if there is one.
     pub(crate) fn read(home: &Path) -> Option<Self> {
         load(&home.join(BACKUP), "the volume's last backup is not shown until the next one").ok()?
     }
 
-    /// Writes it into a volume's folder, in the place of an earlier one.
+    /// Writes it into a volume's directory, in the place of an earlier one.
     pub(crate) fn write(&self, home: &Path) -> io::Result<()> {
         bramble_durable::write(&home.join(BACKUP), &serde_json::to_vec(self)?)
     }
 }
 
-/// What is written down of a volume.
+/// A volume's stored metadata.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct About {
@@ -62,7 +62,7 @@ impl About {
         Self { labels, options, created_at: now() }
     }
 
-    /// Reads it from a volume's folder; what cannot be read says nothing.
+    /// Reads it from a volume's directory. Returns the default if it is unreadable.
     pub(crate) fn read(home: &Path) -> Self {
         load(&home.join(FILE), LOST).ok().flatten().unwrap_or_default()
     }
@@ -77,7 +77,7 @@ impl About {
         }
     }
 
-    /// Writes it into a volume's folder. Only root reads it: options may hold passwords.
+    /// Writes it into a volume's directory. Only root reads it: options may hold passwords.
     pub(super) fn write(&self, home: &Path) -> io::Result<()> {
         bramble_durable::write_with_mode(&home.join(FILE), &serde_json::to_vec(self)?, 0o600)
     }

@@ -22,7 +22,7 @@ use rustix::{
     process::{Gid, Uid},
 };
 
-/// Directories inside each other; an image with more is refused.
+/// The maximum directory depth. Deeper trees are rejected.
 const DEPTH: usize = 256;
 /// The kernel's limit for a list of attribute names, and for one value.
 const ATTRIBUTE_BYTES: usize = 64 << 10;

@@ -1,4 +1,4 @@
-//! Volumes that are a mount of something else: the options of Docker's `local` driver.
+//! Volumes that mount a device, share or host path, set by the options of Docker's `local` driver.
 
 use std::{
     io,
@@ -24,7 +24,7 @@ const SMB_PORT: u16 = 445;
 /// How long each address of a file server may take to accept a connection.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The words among the mount options that are flags of the kernel, and whether they set or clear theirs.
+/// The mount options that map to kernel flags, and whether each sets or clears its flag.
 const WORDS: &[(&str, MsFlags, bool)] = &[
     ("defaults", MsFlags::empty(), true),
     ("ro", MsFlags::MS_RDONLY, true),
@@ -52,22 +52,22 @@ const WORDS: &[(&str, MsFlags, bool)] = &[
 /// The versions of NFS, the newest first.
 const NFS_VERSIONS: &[&str] = &["4.2", "4.1", "4.0", "3"];
 
-/// What a volume is a mount of.
+/// A volume's mount source and options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Device {
-    /// The file system; `none` for a folder of the board.
+    /// The file system type; `none` for a bind mount.
     kind: String,
-    /// What is mounted.
+    /// The mount source.
     device: String,
     flags: MsFlags,
-    /// What only the file system understands.
+    /// File-system-specific options.
     options: String,
 }
 
-/// The options of a volume make no sense.
+/// The driver options are invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
-    /// Nobody knows it.
+    /// An option is unknown.
     #[error(
         "invalid option: {name:?}: the `local` driver supports `type`, `device` and `o`; \
          `replicas` and `size` work only together, in a service or `volume create`"
@@ -76,7 +76,7 @@ pub enum OptionError {
         /// Its name.
         name: String,
     },
-    /// Another one needs it.
+    /// A required option is missing.
     #[error("missing required option: {name:?}")]
     Missing {
         /// Its name.
@@ -84,19 +84,18 @@ pub enum OptionError {
     },
 }
 
-/// A volume could not be mounted, or not be given back. Its options are not repeated: they may hold a
-/// password.
+/// Mounting or unmounting failed. The error omits the options, which may hold a password.
 #[derive(Debug, thiserror::Error)]
 pub enum MountError {
-    /// Its options make no sense.
+    /// The driver options are invalid.
     #[error(transparent)]
     Options(#[from] OptionError),
-    /// The name of the server means nobody.
+    /// The server's name does not resolve.
     #[error("cannot resolve the server name {host}")]
     Server {
         /// Its name.
         host: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -109,20 +108,20 @@ pub enum MountError {
     /// The kernel refused, or the server did.
     #[error("cannot mount {device}")]
     Refused {
-        /// What was to be mounted.
+        /// The mount source.
         device: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// Somebody uses it.
+    /// The mount is in use.
     #[error("cannot unmount the volume")]
     Busy(#[source] io::Error),
 }
 
 impl MountError {
-    /// Whether an older version may do: the server is there, and does not speak this one, or has other paths
-    /// in it.
+    /// Whether an older NFS version may work: the server responded, but lacks this version or
+    /// exports other paths under it.
     fn may_be_the_version(&self) -> bool {
         let Self::Refused { source, .. } = self else { return false };
         let errno = source.raw_os_error().map(Errno::from_raw);
@@ -138,7 +137,7 @@ impl MountError {
 }
 
 impl Device {
-    /// Understands the options of a volume; without any, it is a folder.
+    /// Parses driver options. Returns `None` for a plain directory.
     pub(crate) fn of(options: &Labels) -> Result<Option<Self>, OptionError> {
         if options.is_empty() {
             return Ok(None);
@@ -164,8 +163,8 @@ impl Device {
         Ok(Some(Self { kind, device, flags, options: others.join(",") }))
     }
 
-    /// Mounts it. The kernel takes NFS's third version if nobody says which; programs that mount ask the
-    /// server for the newest, and so does this.
+    /// Mounts it. The kernel defaults to NFSv3, so unless a version is set, this tries the newest
+    /// first, as mount helpers do.
     pub(super) fn mount(&self, target: &Path) -> Result<(), MountError> {
         let options = self.with_address()?;
         if self.kind != "nfs" || names_version(&options) {
@@ -188,7 +187,7 @@ impl Device {
         };
         let (device, kind) = (Some(self.device.as_str()), Some(self.kind.as_str()));
         mount(device, target, kind, self.flags, Some(options)).map_err(refused)?;
-        // The kernel hears the other flags of a bound folder the second time.
+        // A bind mount's other flags take effect only on a remount.
         if self.flags.contains(MsFlags::MS_BIND) && self.flags.contains(MsFlags::MS_RDONLY) {
             let flags = self.flags | MsFlags::MS_REMOUNT;
             let again = mount(None::<&str>, target, None::<&str>, flags, None::<&str>);
@@ -200,7 +199,7 @@ impl Device {
         Ok(())
     }
 
-    /// The options with the server's address in numbers: the kernel knows no names.
+    /// The options with the server's IP address, because the kernel does not resolve names.
     fn with_address(&self) -> Result<String, MountError> {
         let host = match self.kind.as_str() {
             "nfs" | "nfs4" => self.device.split_once(":/").map(|(host, _)| host),
@@ -239,13 +238,13 @@ fn reachable(addresses: &[SocketAddr]) -> Option<&SocketAddr> {
     addresses.iter().find(accepts).or_else(|| addresses.first())
 }
 
-/// Whether options of NFS say which version it is.
+/// Whether NFS options specify a version.
 fn names_version(options: &str) -> bool {
     let begins = ["vers=", "nfsvers=", "minorversion=", "v2", "v3", "v4"];
     options.split(',').any(|option| begins.iter().any(|begin| option.starts_with(begin)))
 }
 
-/// Takes away what is mounted there. What somebody uses still goes when he ends.
+/// Unmounts `target` if it is mounted.
 pub(super) fn unmount(target: &Path) -> Result<(), MountError> {
     match umount2(target, MntFlags::empty()) {
         // It was not mounted.
@@ -287,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_of_nfs_that_is_named_counts() {
+    fn an_explicit_nfs_version_is_detected() {
         for named in ["addr=1.2.3.4,nfsvers=4", "vers=3,ro", "v4.1", "soft,minorversion=1"] {
             assert!(names_version(named), "{named}");
         }
@@ -295,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn the_server_is_found_in_the_device_if_nobody_names_it() {
+    fn the_server_address_defaults_to_the_device_host() {
         for (kind, device) in [("cifs", "//127.0.0.1/music"), ("nfs", "127.0.0.1:/music")] {
             let device = Device::of(&options(&[("type", kind), ("device", device)]));
             assert_eq!(device.unwrap().unwrap().with_address().unwrap(), "addr=127.0.0.1");

@@ -8,10 +8,10 @@ use std::{
 
 use super::{About, VolumeError, fail, unfinished_name};
 
-/// The volume came, and nothing has used it yet.
+/// Marks a migrated volume that has not been used yet.
 pub(crate) const ARRIVED: &str = "arrived";
 
-/// Makes the folder for a volume that comes. Its files belong into the folder `data` there.
+/// Creates the staging directory of an incoming volume. Its files go into `data`.
 pub(crate) fn begin_arrival(volumes: &Path, name: &str) -> Result<PathBuf, VolumeError> {
     let unfinished = volumes.join(unfinished_name(name));
     let files = unfinished.join("data");
@@ -19,12 +19,12 @@ pub(crate) fn begin_arrival(volumes: &Path, name: &str) -> Result<PathBuf, Volum
     Ok(unfinished)
 }
 
-/// Whether a volume is a copy that came before and that nothing has used.
+/// Whether a volume is a migrated copy that was never used.
 pub(crate) fn is_unused_copy(volumes: &Path, name: &str) -> bool {
     volumes.join(name).join(ARRIVED).exists()
 }
 
-/// Gives a volume that came its name, when all of it is on the disk. It replaces an obsolete copy.
+/// Flushes an incoming volume and renames it into place, replacing an obsolete copy.
 pub(crate) fn finish_arrival(
     volumes: &Path,
     name: &str,

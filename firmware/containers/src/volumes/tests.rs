@@ -22,7 +22,7 @@ fn board() -> (tempfile::TempDir, Layout, PathBuf) {
 }
 
 #[test]
-fn a_new_volume_holds_what_the_image_has_there() {
+fn a_new_volume_is_populated_from_the_image() {
     let (_base, layout, rootfs) = board();
     fs::create_dir_all(rootfs.join("var/data/deep")).unwrap();
     fs::write(rootfs.join("var/data/deep/file"), "text").unwrap();
@@ -70,7 +70,7 @@ fn a_volume_with_files_is_left_alone_and_an_empty_one_is_filled() {
 }
 
 #[test]
-fn what_a_lost_daemon_had_begun_to_fill_is_filled_anew() {
+fn an_interrupted_population_starts_over() {
     let (_base, layout, rootfs) = board();
     fs::create_dir_all(rootfs.join("data")).unwrap();
     fs::write(rootfs.join("data/whole"), "").unwrap();
@@ -86,7 +86,7 @@ fn what_a_lost_daemon_had_begun_to_fill_is_filled_anew() {
 }
 
 #[test]
-fn only_a_containers_own_volumes_go_with_it() {
+fn only_a_containers_anonymous_volumes_are_removed_with_it() {
     let (_base, layout, rootfs) = board();
     let two = ContainerId::from_random(2);
     for name in [anonymous_name(ONE, 0), anonymous_name(ONE, 1), anonymous_name(two, 0)] {
