@@ -1,8 +1,7 @@
-//! Files of a container, as archives: copied out and in while it works, or when it has ended.
+//! Copies files into and out of a running or exited container as tar archives.
 //!
-//! All that is looked up is looked up by the kernel below the container's root, whatever a program in
-//! there does meanwhile: no link and no rename leads out of it. What is mounted in the container is a
-//! part of it.
+//! The kernel resolves every path beneath the container's root, so no symbolic link or concurrent
+//! rename can escape it. The container's mounts are included.
 
 mod incremental;
 mod pack;
@@ -38,18 +37,18 @@ pub struct Files {
     is_incremental: bool,
 }
 
-/// What there is to say of a file, but for its content.
+/// A file's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileInfo {
-    /// The last name of its path; `/` is the root's.
+    /// The last path component; `/` for the root.
     pub name: String,
-    /// How many bytes it has.
+    /// The size in bytes.
     pub size: u64,
-    /// Its kind and permissions, as the kernel writes them.
+    /// The type and permission bits (`st_mode`).
     pub mode: u32,
-    /// When it was last written: seconds since 1970 and nanoseconds.
+    /// The modification time: Unix seconds and nanoseconds.
     pub modified: (i64, u32),
-    /// Where a link leads, as the container sees it; empty for what is none.
+    /// A symbolic link's target inside the container; empty for other files.
     pub link_target: String,
 }
 
@@ -59,19 +58,19 @@ pub enum FilesError {
     /// There is no such file.
     #[error("{path} does not exist")]
     Missing {
-        /// Which.
+        /// The path.
         path: String,
     },
-    /// What an archive is to be unpacked into is no folder.
+    /// The extraction target is not a directory.
     #[error("{path} is not a directory")]
     NotFolder {
-        /// What is one not.
+        /// The path.
         path: String,
     },
-    /// Nothing can be written there.
+    /// The target is read-only.
     #[error("{path} is read-only")]
     ReadOnly {
-        /// What cannot be written.
+        /// The path.
         path: String,
     },
     /// The archive cannot be read.
@@ -80,45 +79,46 @@ pub enum FilesError {
     /// One of the entries of the archive is not acceptable.
     #[error("`{path}` {reason}")]
     Entry {
-        /// What the entry is called, shortened if need be.
+        /// The entry's name, possibly truncated.
         path: String,
         /// What is wrong with it.
         reason: String,
     },
-    /// Whoever is to have the archive does not take it.
+    /// Writing the archive failed.
     #[error("cannot write the archive")]
     Write(#[source] io::Error),
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("cannot access {path}")]
     Io {
-        /// What.
+        /// The path.
         path: String,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
 }
 
 impl Files {
-    /// The files below an open folder.
+    /// The files below an open directory.
     pub fn new(root: OwnedFd) -> Self {
         Self { root, limits: Limits::default(), is_volume: false, is_incremental: false }
     }
 
-    /// The files below a folder of the board.
+    /// The files below a host directory.
     pub fn below(folder: &Path) -> Result<Self, FilesError> {
         let opened = rustix::fs::open(folder, OFlags::PATH | OFlags::DIRECTORY, Mode::empty());
         let shown = folder.to_string_lossy();
         opened.map(Self::new).map_err(|errno| failed(&shown, errno.into()))
     }
 
-    /// The files of a volume, of which there may be any number: they are nobody's but its owner's.
+    /// The files of a volume. They are the administrator's own data, so their number is not
+    /// limited.
     pub fn of_volume(folder: &Path) -> Result<Self, FilesError> {
         let bounds = Limits { layer_entries: u64::MAX, expansion: u64::MAX, ..Limits::default() };
         Ok(Self { limits: bounds, is_volume: true, ..Self::below(folder)? })
     }
 
-    /// Looks at a file. A link at the path's end is looked at itself, unless a slash follows it.
+    /// Returns a file's metadata. A final symbolic link is followed only with a trailing slash.
     pub fn look(&self, path: &str) -> Result<FileInfo, FilesError> {
         let found = self.find(path)?;
         let is_link = FileType::from_raw_mode(found.stat.st_mode) == FileType::Symlink;
@@ -132,14 +132,13 @@ impl Files {
         })
     }
 
-    /// Writes a file, or a folder with all that is in it, as an archive. Its entries begin with the
-    /// last name of the path. Blocks.
+    /// Archives a file or directory tree. Entry names start with the last path component. Blocks.
     pub fn pack(&self, path: &str, archive: impl Write) -> Result<(), FilesError> {
         let found = self.find(path)?;
         pack::pack(&found, self, archive)
     }
 
-    /// The same, but for the name that the archive's entries begin with.
+    /// Archives a path with entry names that start with `name`.
     pub fn pack_as(&self, path: &str, name: &str, archive: impl Write) -> Result<(), FilesError> {
         let found = Found { name: name.as_bytes().to_vec(), ..self.find(path)? };
         pack::pack(&found, self, archive)
@@ -151,7 +150,7 @@ impl Files {
         pack::pack(&found, self, archive)
     }
 
-    /// Unpacks an archive into a folder that is there. Blocks.
+    /// Extracts an archive into an existing directory. Blocks.
     pub fn unpack(
         &self,
         path: &str,
@@ -187,13 +186,13 @@ impl Files {
         unpack::unpack(root, &folder, archive, options, self)
     }
 
-    /// Finds what a path means: its folder with all links followed, and its name there.
+    /// Resolves a path to its parent directory, following links, and its name there.
     fn find(&self, path: &str) -> Result<Found, FilesError> {
         let is_followed = path.ends_with('/') || path.ends_with("/.") || path == ".";
         let plain = Location::parse(path.as_bytes(), self.limits.depth).map_err(|error| {
             FilesError::Entry { path: readable(path.as_bytes()), reason: error.to_string() }
         })?;
-        // As Docker names what is in a folder, without the folder.
+        // Docker's notation for a directory's contents without the directory itself.
         let is_content = path == "." || path.ends_with("/.");
         let name = if is_content { &b"."[..] } else { plain.name().unwrap_or(b"/") }.to_vec();
         let fail = |errno| match errno {
@@ -212,7 +211,7 @@ impl Files {
         Ok(Found { folder, own_name: own_name.to_vec(), name, stat })
     }
 
-    /// Where a link leads in the end; what it says, if that is nowhere.
+    /// A link's resolved target, or its literal target if it dangles.
     fn link_target(&self, path: &str, found: &Found) -> String {
         let plain = path.as_bytes();
         let target = open_in(&self.root, plain, OFlags::PATH, ResolveFlags::empty());
@@ -227,13 +226,13 @@ impl Files {
     }
 }
 
-/// What a path means.
+/// A resolved path.
 struct Found {
-    /// The folder that it is in, or itself.
+    /// The directory that it is in, or itself.
     folder: OwnedFd,
-    /// Its name there, `.` for the folder itself.
+    /// Its name there, `.` for the directory itself.
     own_name: Vec<u8>,
-    /// The last name of the path.
+    /// The last path component.
     name: Vec<u8>,
     stat: Stat,
 }

@@ -9,12 +9,12 @@ use tar::{EntryType, Header};
 
 use super::{Limits, limits::OverLimit};
 
-/// An archive consists of blocks.
+/// The tar block size.
 pub(super) const BLOCK_BYTES: usize = 512;
 /// GNU tar's type for a directory whose data lists its names.
 pub(super) const LISTED_DIRECTORY: u8 = b'D';
 
-/// What an entry is.
+/// An entry's type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EntryKind {
     File,
@@ -26,7 +26,7 @@ pub(super) enum EntryKind {
     Fifo,
 }
 
-/// What an archive says of one of its entries; nothing of it was checked.
+/// An entry's unvalidated metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) kind: EntryKind,
@@ -56,7 +56,7 @@ pub enum TarError {
     /// A complete archive was required, and this is why the input is not one.
     #[error("{0}")]
     Incomplete(&'static str),
-    /// It has too much of something.
+    /// It exceeds a limit.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
     /// It could not be read or decompressed.
@@ -75,7 +75,7 @@ impl TarError {
     }
 }
 
-/// Reads entries; between two of them, [`Read`] gives the data of the last.
+/// A streaming tar reader. [`Read`] yields the current entry's data.
 pub(super) struct TarReader<R> {
     source: R,
     entries: u64,
@@ -92,7 +92,7 @@ pub(super) struct TarReader<R> {
     pub(super) is_incremental: bool,
 }
 
-/// What the headers before an entry say of it.
+/// Overrides from the extended headers before an entry.
 #[derive(Default)]
 struct Extras {
     path: Option<Vec<u8>>,
@@ -121,7 +121,7 @@ impl<R: Read> TarReader<R> {
         }
     }
 
-    /// The stream behind the archive's end.
+    /// The remaining stream after the archive.
     pub(super) fn into_inner(self) -> R {
         self.source
     }
@@ -230,7 +230,7 @@ impl<R: Read> TarReader<R> {
         let is_listed = self.is_incremental && header.entry_type().as_byte() == LISTED_DIRECTORY;
         let kind = match header.entry_type() {
             _ if is_listed => EntryKind::Folder,
-            // Before POSIX, folders were files whose names end in a slash.
+            // Before POSIX, directories were files whose names end in a slash.
             EntryType::Regular if path.ends_with(b"/") => EntryKind::Folder,
             EntryType::Regular | EntryType::Continuous => EntryKind::File,
             EntryType::Link => EntryKind::HardLink,
@@ -245,7 +245,7 @@ impl<R: Read> TarReader<R> {
             let what = "length of an archive path in bytes";
             return Err(OverLimit { what, limit: self.path_limit as u64 }.into());
         }
-        // Only files have data, whatever the size of others says (so Docker's own reader has it).
+        // As in Docker's reader, only files have data, whatever size other entries declare.
         let size =
             if kind == EntryKind::File || is_listed { extras.size.unwrap_or(size) } else { 0 };
         self.expect_data(size);
@@ -282,7 +282,7 @@ impl<R: Read> TarReader<R> {
         self.padding = (BLOCK_BYTES as u64 - size % BLOCK_BYTES as u64) % BLOCK_BYTES as u64;
     }
 
-    /// Reads the data of a header that says something of the next entry.
+    /// Reads the data of an extended header.
     fn read_extra(&mut self, size: u64) -> Result<Vec<u8>, TarError> {
         self.expect_data(size);
         let mut bytes = Vec::new();

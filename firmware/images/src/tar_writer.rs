@@ -10,13 +10,13 @@ use tar::{EntryType, Header};
 
 use super::{attributes::Attribute, tar_stream::BLOCK_BYTES};
 
-/// What a header has room for; longer names stand in an entry of their own before it.
+/// The size of a header's name field. Longer names need a GNU long name entry.
 const NAME_BYTES: usize = 100;
-/// What such an entry is called.
+/// The name of such an entry.
 const LONG_NAME: &[u8] = b"././@LongLink";
 
-/// What an archive says of a file, but for its name and size. Times are in whole seconds, as Docker writes
-/// them. `header` is an empty one of a format that knows devices.
+/// Fills in a header, except for name and size. Times are whole seconds, as in Docker. `header`
+/// must be empty and of a format that supports devices.
 pub(super) fn header(mut header: Header, kind: EntryType, stat: &Stat) -> Header {
     header.set_entry_type(kind);
     header.set_mode(stat.st_mode & 0o7777);
@@ -25,7 +25,7 @@ pub(super) fn header(mut header: Header, kind: EntryType, stat: &Stat) -> Header
     header.set_mtime(u64::try_from(stat.st_mtime).unwrap_or(0));
     header.set_size(0);
     if matches!(kind, EntryType::Char | EntryType::Block) {
-        // These fail for headers of other formats alone.
+        // These fail only for other header formats.
         let _ = header.set_device_major(major(stat.st_rdev));
         let _ = header.set_device_minor(minor(stat.st_rdev));
     }
@@ -42,7 +42,7 @@ impl<W: Write> TarWriter<W> {
         Self { archive }
     }
 
-    /// Writes an entry without data. `link` is what a link leads to.
+    /// Writes an entry without data. `link` is the link target.
     pub(super) fn entry(
         &mut self,
         header: &mut Header,
@@ -62,8 +62,7 @@ impl<W: Write> TarWriter<W> {
         self.archive.write_all(header.as_bytes())
     }
 
-    /// Writes a file. If there is less than its header says, because somebody cuts it meanwhile, zeros
-    /// take the place of the rest.
+    /// Writes a file, padding it with zeros if it was truncated concurrently.
     pub(super) fn file(
         &mut self,
         header: &mut Header,
@@ -123,7 +122,7 @@ impl<W: Write> TarWriter<W> {
     }
 }
 
-/// Puts as much of a text into a field as it holds.
+/// Copies text into a field, truncating it to fit.
 fn put(field: &mut [u8; NAME_BYTES], text: &[u8]) {
     field.fill(0);
     let length = text.len().min(NAME_BYTES);
@@ -143,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_reads_back_whatever_its_length() {
+    fn entries_of_any_name_length_round_trip() {
         for length in [1, 99, 100, 101, 3_000] {
             let (name, link) = (vec![b'n'; length], vec![b'l'; length]);
             let mut archive = Vec::new();

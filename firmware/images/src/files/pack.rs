@@ -41,7 +41,7 @@ pub(super) struct Linked {
     written_names: u128,
 }
 
-/// Writes what was found, and all that is in it.
+/// Archives a resolved path recursively.
 pub(super) fn pack(found: &Found, files: &Files, archive: impl Write) -> Result<(), FilesError> {
     let mut packer = Packer::new(files, archive);
     walk(found, &files.limits, &mut |visit| packer.write(visit))?;

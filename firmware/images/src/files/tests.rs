@@ -11,7 +11,7 @@ use tar::{EntryType, Header};
 use super::{Files, FilesError, Unpacking};
 use crate::{Compression, Compressor, tar_writer::TarWriter};
 
-/// A container's root in a folder, beside what it must not reach.
+/// A container root, beside a file that must stay unreachable.
 struct Scene {
     folder: tempfile::TempDir,
 }
@@ -72,7 +72,7 @@ fn names(archive: &[u8]) -> Vec<String> {
 }
 
 #[test]
-fn what_is_packed_is_unpacked_as_it_was() {
+fn archives_round_trip() {
     let scene = Scene::new();
     let root = scene.root();
     symlink("deep/file", root.join("data/link")).unwrap();
@@ -92,7 +92,7 @@ fn what_is_packed_is_unpacked_as_it_was() {
 }
 
 #[test]
-fn names_in_an_archive_begin_with_the_last_of_the_path() {
+fn entry_names_start_with_the_last_path_component() {
     let scene = Scene::new();
     let pack = |path| {
         let mut packed = Vec::new();
@@ -109,7 +109,7 @@ fn names_in_an_archive_begin_with_the_last_of_the_path() {
 }
 
 #[test]
-fn a_look_tells_of_a_link_and_where_it_leads_inside() {
+fn stat_resolves_link_targets_inside_the_root() {
     let scene = Scene::new();
     symlink("/data/deep", scene.root().join("link")).unwrap();
     symlink("../../secret", scene.root().join("out")).unwrap();
@@ -139,7 +139,7 @@ fn no_archive_reaches_out_of_its_root() {
     let folder = scene.folder.path().to_str().unwrap();
     let entries =
         [(EntryType::Symlink, "up", folder), (EntryType::Regular, "up/secret", "overwritten")];
-    // The link leads to a folder that the container does not have.
+    // The link leads to a directory that the container does not have.
     let _ = scene.unpack("/data", &archive(&entries));
     let linked = archive(&[(EntryType::Link, "twin", &absolute)]);
     assert!(scene.unpack("/data", &linked).is_err());
@@ -152,7 +152,7 @@ fn no_archive_reaches_out_of_its_root() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn links_of_the_container_are_followed_as_it_follows_them() {
+fn links_resolve_as_inside_the_container() {
     let scene = Scene::new();
     symlink("/data/deep", scene.root().join("link")).unwrap();
     scene.unpack("/link", &archive(&[(EntryType::Regular, "new", "text")])).unwrap();
@@ -168,7 +168,7 @@ fn links_of_the_container_are_followed_as_it_follows_them() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn what_a_thing_is_can_be_kept() {
+fn file_type_changes_can_be_forbidden() {
     let scene = Scene::new();
     let options = Unpacking { keeps_kinds: true, ..Unpacking::default() };
     let unpack = |entries: &[_], options| {
@@ -189,7 +189,7 @@ fn what_a_thing_is_can_be_kept() {
 }
 
 #[test]
-fn damaged_archives_and_endless_ones_end() {
+fn unpacking_corrupt_or_endless_archives_terminates() {
     let scene = Scene::new();
     let whole = archive(&[(EntryType::Regular, "file", "text")]);
     for end in [100, 512, 700] {
@@ -207,7 +207,7 @@ fn damaged_archives_and_endless_ones_end() {
 }
 
 #[test]
-fn what_is_packed_can_get_another_name() {
+fn the_archive_root_can_be_renamed() {
     let scene = Scene::new();
     let mut archive = Vec::new();
     scene.files().pack_as("/data/deep", "new", &mut archive).unwrap();
@@ -216,7 +216,7 @@ fn what_is_packed_can_get_another_name() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_whole_folder_comes_back_with_its_own_owner_and_permissions() {
+fn a_whole_directory_comes_back_with_its_own_owner_and_permissions() {
     let scene = Scene::new();
     let data = scene.root().join("data");
     fs::set_permissions(&data, fs::Permissions::from_mode(0o700)).unwrap();
@@ -281,7 +281,7 @@ fn a_volumes_files_keep_their_attributes_and_access_control_lists() {
         let expected = (!name.starts_with("trusted.bramble.")).then_some(value);
         assert_eq!(length.ok().map(|length| &found[..length]), expected, "{path} {name}");
     }
-    // Of a container `docker cp` has what Docker has of it.
+    // For containers, `docker cp` keeps the same attributes as Docker.
     let mut archive = Vec::new();
     Files::below(folder.path()).unwrap().pack("/data/deep/file", &mut archive).unwrap();
     let has = |text: &str| archive.windows(text.len()).any(|part| part == text.as_bytes());

@@ -1,4 +1,4 @@
-//! An archive on its way into a container.
+//! Extracts an archive into a container.
 
 use std::{
     fs::File,
@@ -26,9 +26,9 @@ const WARNINGS_MAX: usize = 10;
 /// How an archive is unpacked.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Unpacking {
-    /// Whether a folder may not take the place of something else, nor the other way round.
+    /// Whether replacing a directory with a non-directory, or the reverse, is forbidden.
     pub keeps_kinds: bool,
-    /// User and group that all of it belongs to; `None` if the archive says that.
+    /// The UID and GID for all entries; `None` keeps the archive's.
     pub owner: Option<(u32, u32)>,
     /// Whether the archive is a whole volume. It must then be complete,
     /// and sets the owner and mode of the directory itself.
@@ -46,7 +46,7 @@ struct Unpacker<'a> {
     has_acls: bool,
     warnings: Vec<String>,
     warning_count: usize,
-    /// The folders' times, set when nothing is written into them any more.
+    /// The directories' times, set when nothing is written into them any more.
     folder_times: Vec<(Location, i64, u32)>,
     folder_bytes: usize,
     chunk: Vec<u8>,
@@ -82,7 +82,7 @@ pub(super) fn unpack(
     while let Some(mut entry) = archive.next_entry()? {
         if let Some((owner, group)) = options.owner {
             (entry.owner, entry.group) = (owner.into(), group.into());
-            // What gives rights was meant for the owner that it had.
+            // Attributes that grant privileges were meant for the original owner.
             entry.attributes.retain(|(name, _)| name.starts_with(b"user."));
         }
         if files.is_volume {
@@ -98,7 +98,7 @@ pub(super) fn unpack(
         tree.set_folder_time(&location, seconds, nanoseconds)
             .map_err(|error| failed(&readable(location.as_bytes()), error))?;
     }
-    // Who sends an archive may have more to say behind its end, and waits until that is heard.
+    // Drain trailing data, because the sender may block until it is read.
     io::copy(&mut archive.into_inner(), &mut io::sink()).map_err(TarError::Read)?;
     if warning_count > WARNINGS_MAX {
         warnings.push(format!("{} more metadata errors", warning_count - WARNINGS_MAX));
@@ -117,7 +117,7 @@ impl Unpacker<'_> {
             Location::parse(path, limits.depth).map_err(|error| refused(error.to_string()))
         };
         let result = match place(&entry.path, &self.files.limits) {
-            // The folder itself is there.
+            // The target directory already exists.
             Ok(location) if location.name().is_none() => match entry.kind {
                 EntryKind::Folder if self.options.is_whole => {
                     self.write(entry, location.below(self.folder), archive)

@@ -7,7 +7,7 @@ use proptest::{
 
 use super::{Entry, EntryKind, Limits, TarError, TarReader};
 
-/// A header block with a right checksum.
+/// A header block with a valid checksum.
 fn header(kind: u8, path: &str, link: &str, size: u64) -> tar::Header {
     let mut header = tar::Header::new_ustar();
     header.set_entry_type(tar::EntryType::new(kind));
@@ -51,7 +51,7 @@ fn read_all(bytes: Vec<u8>) -> Result<Vec<(Entry, Vec<u8>)>, TarError> {
 }
 
 #[test]
-fn what_the_tar_crate_writes_is_read() {
+fn archives_from_the_tar_crate_are_readable() {
     let long = "folder/".repeat(40) + "file";
     let mut builder = tar::Builder::new(Vec::new());
     let mut file = header(b'0', "", "", 3);
@@ -96,7 +96,7 @@ fn pax_records_override_the_header() {
 }
 
 #[test]
-fn old_folders_and_continuous_files_are_known_and_links_have_no_data() {
+fn old_directories_and_continuous_files_are_known_and_links_have_no_data() {
     let mut bytes = entry_bytes(b'\0', "folder/", b"");
     bytes.extend(entry_bytes(b'7', "file", b"x"));
     bytes.extend(header(b'1', "hard", "file", 10_000).as_bytes());
@@ -133,7 +133,7 @@ fn damaged_archives_are_refused_with_a_reason() {
 }
 
 #[test]
-fn names_and_attributes_without_end_are_over_a_limit_before_they_are_read() {
+fn oversized_names_and_attributes_are_rejected_before_reading() {
     let limits = Limits { extras_bytes: 2_000, path_bytes: 100, ..Limits::default() };
     // A name of eight gibibytes is announced; not one byte of it follows.
     let announced = header(b'L', "././@LongLink", "", 8 << 30).as_bytes().to_vec();
@@ -153,7 +153,7 @@ fn names_and_attributes_without_end_are_over_a_limit_before_they_are_read() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_it_panic(bytes in vec(any::<u8>(), 0..4_000)) {
+    fn arbitrary_bytes_never_panic(bytes in vec(any::<u8>(), 0..4_000)) {
         let _ = read_all(bytes);
     }
 
@@ -169,7 +169,7 @@ proptest! {
         for (place, value) in changes {
             bytes[place % length] = value;
         }
-        // Headers that were changed get a right checksum: what follows it is what is tested.
+        // Fix the checksums of mutated headers, to test the parsing after that check.
         for block in bytes.chunks_mut(512) {
             if block[257..262] == *b"ustar" {
                 let mut header = tar::Header::from_byte_slice(block).clone();
