@@ -1,10 +1,9 @@
-//! The name server of containers: services and tasks by name, on the networks that the one who asks
-//! is on; all other names by the resolvers of the board.
+//! The DNS server for containers. It resolves services and tasks on the client's networks, and
+//! forwards other queries to the node's resolvers.
 //!
-//! One server for all containers of a board. It knows them by their addresses, and answers from the
-//! map of the cluster's network as it is at that moment: nothing is kept, and clients are told to
-//! keep nothing either. What the map holds is never denied, and what it does not hold is never
-//! said.
+//! One server handles all of a node's containers and identifies them by source address. It responds
+//! from the current network map, caches nothing and tells clients not to cache. It never denies a
+//! name that is in the map or invents one that is not.
 
 mod answer;
 mod message;
@@ -38,35 +37,33 @@ use message::{QUERY_BYTES_MAX, Query, Transport};
 pub use own::OwnNames;
 use places::{Place, Places};
 
-/// How long a connection may be without a question, and an answer without being read.
+/// The timeout for reading a query or writing a response over TCP.
 const IDLE: Duration = Duration::from_secs(10);
-/// The pause after the kernel gave us nothing, for want of memory or files.
+/// The backoff after a socket error, such as a lack of memory or descriptors.
 const BREATH: Duration = Duration::from_millis(100);
 
-/// The containers of this board that may ask, by each of their addresses. One belongs here before
-/// its first process starts: others are refused.
+/// The permitted clients, by each of their addresses. Register a container before it starts,
+/// because unknown clients are refused.
 pub type Askers = BTreeMap<IpAddr, Asker>;
 
-/// A container that may ask for names.
+/// A container that may send queries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Asker {
-    /// Which one.
+    /// The container's ID.
     pub container: ContainerId,
-    /// The networks that it is on. Where two of them have the same name for somebody, the first
-    /// counts.
+    /// Its networks. If a name exists on several, the first wins.
     pub networks: Vec<NetworkId>,
-    /// Its own resolvers; without any, the board's are asked.
+    /// Its upstream resolvers; empty uses the node's.
     pub resolvers: Vec<SocketAddr>,
-    /// Whether it may reach what is outside of the cluster. One that may not has no resolvers
-    /// either: questions would carry out what it must keep.
+    /// Whether it has egress. Without it, queries are not forwarded, because they could leak data.
     pub has_way_out: bool,
-    /// Who is who on the networks that are this board's alone.
+    /// The names on this node's local networks.
     pub own_names: Arc<OwnNames>,
-    /// What it calls others there: a name of its own, and theirs.
+    /// Its links, as pairs of alias and target name.
     pub links: Vec<(String, String)>,
 }
 
-/// Names cannot be answered at this address.
+/// The server cannot bind its address.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot serve DNS for containers on {address}")]
 pub struct NamesError {
@@ -76,7 +73,7 @@ pub struct NamesError {
     source: io::Error,
 }
 
-/// Answers the containers of this board.
+/// The DNS server for this node's containers.
 #[derive(Debug)]
 pub struct NameServer {
     datagrams: UdpSocket,
@@ -84,42 +81,42 @@ pub struct NameServer {
     address: SocketAddr,
 }
 
-/// What each answer follows from.
+/// The inputs for responses.
 #[derive(Debug, Clone)]
 struct Sources {
     askers: watch::Receiver<Arc<Askers>>,
     map: watch::Receiver<Arc<NetworkMap>>,
     resolv_conf: PathBuf,
-    /// Our own address, which is no resolver.
+    /// The server's address, which is never used as an upstream.
     own: IpAddr,
     places: Places,
 }
 
-/// What follows from a query.
+/// How a query is handled.
 enum Step {
-    /// An answer of our own.
+    /// Respond locally.
     Answer(Vec<u8>),
-    /// Others have to be asked.
+    /// Forward it upstream.
     Relay(Relay),
 }
 
-/// A question on its way to resolvers.
+/// A query to forward.
 struct Relay {
     query: Query,
     asker: Asker,
-    /// Whether the name is certainly none of the cluster's.
+    /// Whether the name is known not to belong to the cluster.
     is_certain: bool,
 }
 
 impl NameServer {
-    /// Takes the address, for datagrams and for connections.
+    /// Binds the address for UDP and TCP.
     ///
     /// # Errors
-    /// If the board does not have the address, or somebody else listens there.
+    /// If the address is not local or is in use.
     pub async fn bind(address: SocketAddr) -> Result<Self, NamesError> {
         let fail = |source| NamesError { address, source };
         let datagrams = UdpSocket::bind(address).await.map_err(fail)?;
-        // The port may have been left to the kernel.
+        // The kernel may have chosen the port.
         let address = datagrams.local_addr().map_err(fail)?;
         let connections = TcpListener::bind(address).await.map_err(fail)?;
         Ok(Self { datagrams, connections, address })
@@ -130,7 +127,7 @@ impl NameServer {
         self.address
     }
 
-    /// Answers, until the returned future is dropped. `resolv_conf` names the board's resolvers.
+    /// Serves until the future is dropped. `resolv_conf` lists the node's resolvers.
     pub async fn serve(
         self,
         askers: watch::Receiver<Arc<Askers>>,
@@ -148,7 +145,7 @@ impl NameServer {
 
 async fn answer_datagrams(socket: Arc<UdpSocket>, sources: Sources) -> Infallible {
     let mut relays = JoinSet::new();
-    // One byte more than is read, so that a longer query is not taken for its beginning.
+    // The extra byte detects an oversized query that would otherwise be truncated silently.
     let mut bytes = [0; QUERY_BYTES_MAX + 1];
     loop {
         tokio::select! {
@@ -167,7 +164,7 @@ async fn answer_datagrams(socket: Arc<UdpSocket>, sources: Sources) -> Infallibl
                             continue;
                         };
                         let (socket, sources) = (Arc::clone(&socket), sources.clone());
-                        // Bounded by the places.
+                        // Concurrency is bounded by the permits in `places`.
                         relays.spawn(async move {
                             let answer = sources.relay(relay, Transport::Udp).await;
                             let _ = socket.send_to(&answer, from).await;
@@ -191,7 +188,7 @@ async fn answer_connections(listener: TcpListener, sources: Sources) -> Infallib
                     continue;
                 };
                 let container = sources.askers.borrow().get(&from.ip()).map(|it| it.container);
-                // Bounded by the places.
+                // Concurrency is bounded by the permits in `places`.
                 if let Some(place) = sources.places.take(container) {
                     connections.spawn(attend(stream, from.ip(), sources.clone(), place));
                 }
@@ -201,7 +198,7 @@ async fn answer_connections(listener: TcpListener, sources: Sources) -> Infallib
     }
 }
 
-/// Answers the questions of one connection, one after the other, until there are no more.
+/// Serves a TCP connection's queries in order until it closes or times out.
 async fn attend(mut stream: TcpStream, from: IpAddr, sources: Sources, _place: Place) {
     while let Ok(Ok(query)) = timeout(IDLE, relay::read(&mut stream, QUERY_BYTES_MAX)).await {
         let answer = match sources.decide(&query, from, Transport::Tcp) {
@@ -216,7 +213,7 @@ async fn attend(mut stream: TcpStream, from: IpAddr, sources: Sources, _place: P
 }
 
 impl Sources {
-    /// What is to be done about a message; `None` if it is no query.
+    /// Decides how to handle a message; `None` if it is not a query.
     fn decide(&self, bytes: &[u8], from: IpAddr, transport: Transport) -> Option<Step> {
         let query = Query::read(bytes)?;
         let Some(asker) = self.askers.borrow().get(&from).cloned() else {
@@ -235,7 +232,7 @@ impl Sources {
             Some(Answer::Known(records)) => return ours(Rcode::NOERROR, &shuffled(records)),
             Some(Answer::Nobody) => return ours(Rcode::NXDOMAIN, &[]),
             Some(Answer::Foreign { is_certain }) => is_certain,
-            // No look-up: what it is, resolvers may know.
+            // Not a name lookup: leave it to the upstream resolvers.
             None => true,
         };
         if !asker.has_way_out {
@@ -244,7 +241,7 @@ impl Sources {
         Some(Step::Relay(Relay { query, asker, is_certain }))
     }
 
-    /// What resolvers answer, or word that none does.
+    /// Returns the upstream response, or SERVFAIL if there is none.
     async fn relay(&self, relay: Relay, transport: Transport) -> Vec<u8> {
         let mut resolvers = relay.asker.resolvers.clone();
         if resolvers.is_empty() {
@@ -252,7 +249,7 @@ impl Sources {
         }
         resolvers.retain(|resolver| resolver.ip() != self.own);
         match relay::relay(&relay.query, &resolvers, transport).await {
-            // They do not know the cluster's names, and we do not know all of them yet.
+            // The name may be a cluster name that is not in the map yet, so do not deny it.
             Some(answer) if answer.code == Rcode::NXDOMAIN && !relay.is_certain => {
                 relay.failure(transport)
             }
@@ -262,7 +259,7 @@ impl Sources {
     }
 }
 
-/// The same in an order left to chance, so that clients which take the first spread.
+/// Shuffles records to spread the load of clients that use the first.
 fn shuffled(mut records: Vec<Record>) -> Vec<Record> {
     // Without randomness, every response has the same order.
     let mut random = Random::new(getrandom::u64().unwrap_or_default());
