@@ -46,7 +46,7 @@ impl Behaviour {
         }
     }
 
-    /// The same without anything going wrong.
+    /// The same behaviour without faults.
     pub(super) const fn healed(self) -> Self {
         Self { refusals_percent: 0, crashes_after: None, ..self }
     }

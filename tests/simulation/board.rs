@@ -1,4 +1,4 @@
-//! A simulated board: its power, its cable, its containers, and the agent that asks `plan_node`.
+//! A simulated node: its power, network link, containers and the agent that calls `plan_node`.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -20,10 +20,10 @@ use super::{
 /// How long a durable write takes, in milliseconds.
 const WRITE_TIME: u64 = 50;
 
-/// A board, by its place in the rack.
+/// A node's index.
 pub(super) type Place = usize;
 
-/// A board of the rack. Its id changes if its card is replaced.
+/// A simulated node. Its ID changes if its SD card is replaced.
 #[derive(Debug)]
 pub(super) struct Board {
     pub(super) id: NodeId,
@@ -33,24 +33,23 @@ pub(super) struct Board {
     pub(super) is_powered: bool,
     /// Whether its daemon runs (it needs power for that).
     pub(super) is_up: bool,
-    /// Boards hear each other if they are on the same side.
+    /// Its network partition. Only nodes in the same one can communicate.
     pub(super) side: u32,
     /// Counts power failures: no process survives one.
     pub(super) power_life: u64,
-    /// Counts the lives of the daemon: nothing that it had begun survives it, but what the keeper
-    /// does for it.
+    /// Counts daemon restarts. Only work done by the supervisor survives one.
     pub(super) daemon_life: u64,
     pub(super) agent: Agent,
     pub(super) disk: Disk,
     /// The cold start record on its disk.
     pub(super) record: ColdStartRecord,
-    /// What its keeper holds.
+    /// The supervisor's containers.
     pub(super) containers: BTreeMap<TaskId, Container>,
-    /// When the daemon before had the last word of the quorum, as it told the keeper.
+    /// The last quorum confirmation that the previous daemon passed to the supervisor.
     pub(super) leased_at: Option<u64>,
     /// The replicated state, while it votes. It survives the loss of power.
     pub(super) replica: Option<Replica>,
-    /// When the agent looks next.
+    /// The agent's next wake-up.
     pub(super) wake_at: Option<u64>,
 }
 
@@ -66,11 +65,11 @@ pub(super) struct Agent {
     /// Whether a quorum has confirmed the node since it booted.
     was_confirmed: bool,
     pub(super) session: Option<Session>,
-    /// When it was last confirmed by the quorum, by the time of the world.
+    /// The last quorum confirmation, in simulated time.
     pub(super) confirmed_at: Option<u64>,
 }
 
-/// A session, as the board sees it.
+/// A session, as the node sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Session {
     pub(super) term: u64,
@@ -82,11 +81,11 @@ pub(super) struct Session {
 #[derive(Debug, Clone)]
 pub(super) struct Replica {
     pub(super) state: ClusterState,
-    /// Whether it will look for new entries anyway.
+    /// Whether applying new entries is already scheduled.
     pub(super) is_applying: bool,
 }
 
-/// A container, whatever the agent knows of it.
+/// A container's actual state, independent of the agent's view.
 #[derive(Debug, Clone)]
 pub(super) struct Container {
     pub(super) service: ServiceId,
@@ -106,7 +105,7 @@ pub(super) enum Process {
     Ended { exit_code: i32, at: u64 },
 }
 
-/// Something that ends later.
+/// The delayed result of an action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effect {
     Prepared { is_refused: bool },
@@ -116,14 +115,14 @@ pub(super) enum Effect {
     Removed,
 }
 
-/// What a round of the agent came to.
+/// The result of one agent iteration.
 #[derive(Debug)]
 pub(super) struct Round {
-    /// For the leader.
+    /// The reports for the leader.
     pub(super) reports: Vec<TaskReport>,
-    /// What ends when.
+    /// The effects, with their times.
     pub(super) effects: Vec<(u64, TaskId, Effect)>,
-    /// When to look again.
+    /// The agent's next wake-up.
     pub(super) wake_at: Option<u64>,
 }
 
@@ -141,12 +140,12 @@ impl Board {
         matches!(process, Some(Process::Live { .. }))
     }
 
-    /// Takes over an assignment unless it is older than the current one.
+    /// Accepts an assignment unless it is older than the current one.
     pub(super) fn accept(&mut self, offered: &Arc<Assignment>) -> bool {
         let is_accepted = is_newer(offered.generation, self.agent.assignment.generation);
         if is_accepted {
             self.agent.assignment = Arc::clone(offered);
-            // Nothing is known of these and nobody asks for them.
+            // Drop unassigned tasks that have no local state.
             let is_named = |id: &TaskId| offered.tasks.iter().any(|task| task.id == *id);
             let tasks = &mut self.agent.observed.tasks;
             tasks.retain(|id, task| task.phase != Phase::Nothing || is_named(id));
@@ -154,8 +153,8 @@ impl Board {
         is_accepted
     }
 
-    /// A new daemon finds again what the keeper holds. Whether the crash left its record of the
-    /// leader's last word, and of the tasks that it could not start, readable is a matter of chance.
+    /// Starts a daemon, which adopts the supervisor's containers. `has_record` is whether the
+    /// record of the last confirmation and of failed starts survived the crash.
     pub(super) fn start_daemon(&mut self, has_record: bool, now: u64) {
         self.is_up = true;
         let old = std::mem::take(&mut self.agent);
@@ -209,7 +208,7 @@ impl Board {
         }
     }
 
-    /// One round of the agent: look, plan, do.
+    /// One agent iteration: observe, plan, act.
     pub(super) fn round(
         &mut self,
         now: u64,
@@ -300,7 +299,7 @@ impl Board {
         }
     }
 
-    /// What was begun has ended.
+    /// Completes a pending action.
     pub(super) fn finish(&mut self, id: TaskId, effect: Effect, now: u64) {
         let clock = self.clock(now);
         match effect {
@@ -344,7 +343,7 @@ impl Board {
         }
     }
 
-    /// A process ends; the keeper knows, and the agent too if there is one.
+    /// A process ends; the supervisor knows, and the agent too if there is one.
     fn end(&mut self, id: TaskId, exit_code: i32, now: u64) {
         let at = self.clock(now);
         let Some(container) = self.containers.get_mut(&id) else { return };
@@ -360,7 +359,7 @@ impl Board {
         task.phase = Phase::Ended { exit_code, is_out_of_memory: false, at, stopped_for };
     }
 
-    /// The leader has taken reports.
+    /// Records the leader's acknowledgement of reports.
     pub(super) fn acknowledge(&mut self, taken: &[(TaskId, TaskState)]) {
         for (id, state) in taken {
             let task = self.agent.observed.tasks.get_mut(id);
@@ -385,7 +384,7 @@ fn stopping(
         Phase::Stopping { pid, started_at, signalled_at, reason, .. } => {
             Phase::Stopping { pid, started_at, signalled_at, killed_at, reason }
         }
-        // A start is given up, or not: the effect tells.
+        // The effect decides whether the start is aborted.
         ref other => other.clone(),
     }
 }

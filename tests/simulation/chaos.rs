@@ -1,4 +1,4 @@
-//! What goes wrong: power, cables, daemons, leaders, cards. And how it is made good again.
+//! Injects and heals faults in power, network links, daemons, leaders and SD cards.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::{
 /// [`bramble_planner::timing::KEEPER_KILL_AFTER`], in milliseconds.
 const KEEPER_KILL_AFTER: u64 = bramble_planner::timing::KEEPER_KILL_AFTER.as_millis() as u64;
 
-/// The side of the network where everybody is when nothing is wrong.
+/// The partition that all nodes share in a healthy network.
 const WHOLE: u32 = 0;
 
 impl World {
@@ -65,7 +65,7 @@ impl World {
         self.schedule_in(milliseconds, Event::Move { place, side: WHOLE });
     }
 
-    /// Some of the boards hear only each other for a while.
+    /// Partitions the network temporarily.
     fn split(&mut self) {
         let side = self.fresh_side();
         let milliseconds = self.random.between(500, 30_000);
@@ -121,7 +121,7 @@ impl World {
         }
     }
 
-    /// A daemon does nothing any more, and its connections stay open until the keeper ends it.
+    /// Hangs a daemon. Its connections stay open until the supervisor kills it.
     fn hang(&mut self, place: Place) {
         if self.boards[place].is_up {
             self.trace(|| format!("the daemon of board {place} hangs"));
@@ -129,7 +129,7 @@ impl World {
         }
     }
 
-    /// The daemon does nothing any more. The keeper lives, and starts another within so many milliseconds.
+    /// Stops a daemon. The supervisor restarts it within `longest` milliseconds.
     fn lose_daemon(&mut self, place: Place, longest: u64) {
         self.change_links(|world| world.stop_daemon(place));
         let board = &mut self.boards[place];
@@ -140,7 +140,7 @@ impl World {
         self.schedule_in(delay, Event::DaemonUp { place, daemon_life });
     }
 
-    /// The keeper ends what must not run twice, unless a daemon has said meanwhile that it may run on.
+    /// The supervisor kills `on_partition: stop` tasks, unless a daemon has renewed the lease.
     pub(super) fn end_lease(&mut self, place: Place, power_life: u64) {
         let confirmed_at = self.confirmed_at(place);
         let board = &self.boards[place];
@@ -190,7 +190,7 @@ impl World {
         });
     }
 
-    /// Another voter becomes leader for no good reason.
+    /// Forces a spurious leader change.
     fn depose(&mut self) -> Verdict {
         let Some((_, leader, _)) = self.leader() else { return Ok(()) };
         let able: Vec<Place> = (0..self.boards.len())
@@ -203,7 +203,7 @@ impl World {
         self.take_over(place)
     }
 
-    /// A board says goodbye and goes; it comes back.
+    /// Shuts a node down gracefully and restarts it later.
     fn leave(&mut self, place: Place) {
         let Some(session) = self.boards[place].agent.session.filter(|_| self.is_through(place))
         else {
@@ -222,8 +222,8 @@ impl World {
         self.schedule_in(off, Event::PowerOn(place));
     }
 
-    /// A board gets a fresh card: it comes back as another node that knows nothing. Only if the
-    /// voters can do without it.
+    /// Replaces a node's SD card, so that it returns blank with a new ID. Skipped if the quorum
+    /// needs it.
     pub(super) fn replace_card(&mut self, place: Place) {
         let id = self.boards[place].id;
         let voters = &self.consensus.voters;
@@ -244,14 +244,14 @@ impl World {
         self.schedule_in(delay, Event::PowerOn(place));
     }
 
-    /// From now on nothing goes wrong, and all that is broken is made good.
+    /// Stops injecting faults and heals the existing ones.
     pub(super) fn heal(&mut self) {
         self.trace(|| "everything is made good".to_owned());
         self.is_healing = true;
         for place in 0..self.boards.len() {
             self.power_on(place);
         }
-        // Who said goodbye stays after all.
+        // Cancel announced shutdowns.
         for leadership in self.consensus.leaderships.values_mut() {
             leadership.contacts.values_mut().for_each(|contact| contact.is_leaving = false);
         }

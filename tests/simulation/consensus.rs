@@ -1,8 +1,8 @@
-//! The simulated consensus: one log, what is on its way into it, and who leads or believes so.
+//! The consensus model: one log, pending proposals, and current and stale leaders.
 //!
-//! Raft itself is not simulated (`tests/consensus` is about that): the log is what a quorum agreed
-//! on. What can happen to those who use it is: a proposal may be lost with its leader, or end in the
-//! log long after another leader took over; a deposed leader goes on until it hears of it.
+//! Raft itself is covered by `tests/consensus`; here the log holds only committed entries. The
+//! model has the effects that Raft's users see: a proposal may be lost with its leader or commit
+//! long after a leader change, and a deposed leader continues until it learns of the new term.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,30 +13,30 @@ use bramble_cluster::{Command, Entry, NodeId, TaskId, TaskState, Timestamp, Vers
 
 use super::board::Place;
 
-/// The log and everybody's place in it.
+/// The log and the leadership state.
 #[derive(Debug, Default)]
 pub(super) struct Consensus {
-    /// The entries that somebody may still need.
+    /// The entries that have not been compacted.
     pub(super) log: Vec<Arc<Entry>>,
-    /// How many entries were before them.
+    /// The number of compacted entries.
     pub(super) forgotten: usize,
     /// When the last entry was proposed.
     pub(super) last_at: Timestamp,
     pub(super) voters: BTreeSet<NodeId>,
     /// The latest term.
     pub(super) term: u64,
-    /// Those who lead or believe so, by term.
+    /// The current and stale leaders, by term.
     pub(super) leaderships: BTreeMap<u64, Leadership>,
-    /// Who led last.
+    /// The most recent leader.
     pub(super) former: Option<NodeId>,
-    /// On its way into the log.
+    /// The uncommitted proposals.
     pub(super) proposals: BTreeMap<u64, Proposal>,
     pub(super) is_electing: bool,
     /// The last number given to a proposal or session.
     pub(super) numbers: u64,
 }
 
-/// A board that leads or believes so.
+/// A current or stale leader.
 #[derive(Debug)]
 pub(super) struct Leadership {
     pub(super) place: Place,
@@ -45,7 +45,7 @@ pub(super) struct Leadership {
     pub(super) ahead: u64,
     pub(super) former: Option<NodeId>,
     pub(super) contacts: BTreeMap<Place, Contact>,
-    /// The ticket of its own proposal that is on its way, and when to give it up.
+    /// The ticket and deadline of its pending proposal.
     pub(super) waits_for: Option<(u64, u64)>,
     pub(super) wake_at: Option<u64>,
     pub(super) planner: bramble_planner::Planner,
@@ -57,14 +57,14 @@ pub(super) struct Contact {
     pub(super) node: NodeId,
     pub(super) number: u64,
     pub(super) opened_at: u64,
-    /// Since when nothing has come through, if so.
+    /// Since when the node has been unreachable, if it is.
     pub(super) silent_since: Option<u64>,
     pub(super) is_connected: bool,
     pub(super) is_leaving: bool,
-    /// What of the node's tasks was sent last.
+    /// The fingerprint of the last assignment sent.
     pub(super) sent: Option<Fingerprint>,
     pub(super) is_sending: bool,
-    /// Assignments on their way. Answers to heartbeats do not overtake them.
+    /// Assignments in flight. Heartbeat responses do not overtake them.
     pub(super) on_the_way: u32,
 }
 
@@ -77,25 +77,25 @@ pub(super) struct Fingerprint {
     pub(super) is_down: bool,
 }
 
-/// Commands on their way into the log.
+/// Proposed commands that have not committed.
 #[derive(Debug, Clone)]
 pub(super) struct Proposal {
     pub(super) term: u64,
     pub(super) commands: Vec<Command>,
     pub(super) origin: Origin,
-    /// Whether its leader was deposed and it drifts about.
+    /// Whether it is still in flight after its leader was deposed.
     pub(super) is_late: bool,
 }
 
 /// Where a proposal comes from.
 #[derive(Debug, Clone)]
 pub(super) enum Origin {
-    /// The leader's plan, with the voters that it wants, the version that it saw, and the boards that
-    /// had said goodbye to this leader: the next one may not know of that.
+    /// The leader's plan, with its voter set, its base version and the nodes that announced a
+    /// shutdown to this leader, which the next may not know.
     Plan { voters: Option<BTreeSet<NodeId>>, planned_at: Version, leaving: BTreeSet<NodeId> },
     /// A node's reports.
     Reports { place: Place, session: u64, states: Vec<(TaskId, TaskState)> },
-    /// A person.
+    /// An operator's request.
     Operator,
 }
 
@@ -111,7 +111,7 @@ impl Consensus {
         &self.log[version - self.forgotten..]
     }
 
-    /// Who leads or believes so at this place.
+    /// The term in which a node leads or believes that it does.
     pub(super) fn term_of(&self, place: Place) -> Option<u64> {
         self.leaderships.iter().find(|(_, it)| it.place == place).map(|(term, _)| *term)
     }

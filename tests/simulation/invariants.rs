@@ -1,4 +1,4 @@
-//! What must hold in the simulated world, one file each. The first breach ends the run.
+//! The invariants, one per file. The first violation ends the run.
 
 mod address_assigned_once;
 mod change;
@@ -38,7 +38,7 @@ use self::{
 };
 use super::board::{Board, Place};
 
-/// Watches over the world.
+/// The state of the invariant checkers.
 #[derive(Debug, Default)]
 pub(super) struct Judges {
     pasts: BTreeMap<TaskId, Past>,
@@ -55,7 +55,7 @@ pub(super) struct Judges {
 }
 
 impl Judges {
-    /// An entry was committed; this is what it made of the state.
+    /// Checks the state after a committed entry.
     pub(super) fn committed(&mut self, state: &ClusterState, entry: &Committed) -> Verdict {
         self.checks += 1;
         let mut changes = Vec::new();
@@ -98,7 +98,7 @@ impl Judges {
         replicas_agree::check(replica, leader)
     }
 
-    /// A container came alive.
+    /// Checks a container start.
     pub(super) fn started(&mut self, boards: &[Board], place: Place, task: TaskId) -> Verdict {
         self.checks += 1;
         let container = &boards[place].containers[&task];
@@ -114,7 +114,7 @@ impl Judges {
         volume_has_one_user::check(&boards[place], task)
     }
 
-    /// A board took over an assignment.
+    /// Checks that a node may accept an assignment.
     pub(super) fn accepted(
         &mut self,
         place: Place,

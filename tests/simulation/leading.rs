@@ -1,4 +1,4 @@
-//! Who leads, what a leader proposes, and what becomes of it.
+//! Elections, proposals and commits.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,7 +43,7 @@ impl World {
         }
     }
 
-    /// A board becomes leader. The one before it may not know yet.
+    /// A node becomes leader. The one before it may not know yet.
     pub(super) fn take_over(&mut self, place: Place) -> Verdict {
         self.freeze();
         self.catch_up(place)?;
@@ -53,7 +53,7 @@ impl World {
         self.trace(|| format!("board {place} leads in term {term}"));
         let behind = self.consensus.last_at.as_millis().saturating_sub(now);
         let ahead = self.boards[place].skew.max(behind);
-        // Who led here before knows at once.
+        // An earlier leadership on this node ends immediately.
         self.consensus.leaderships.retain(|_, it| it.place != place);
         let leadership = Leadership {
             place,
@@ -76,7 +76,7 @@ impl World {
         Ok(())
     }
 
-    /// Those who led hear of it where they can.
+    /// Notifies reachable stale leaders of the new term.
     pub(super) fn spread_the_word(&mut self) {
         let Some((latest, leader, _)) = self.leader() else { return };
         let old: Vec<u64> = self.consensus.leaderships.range(..latest).map(|(it, _)| *it).collect();
@@ -113,7 +113,7 @@ impl World {
         }
     }
 
-    /// A leader looks, plans, and proposes.
+    /// One leader iteration: observe, plan, propose.
     pub(super) fn lead(&mut self, term: u64) -> Verdict {
         let now = self.now;
         let Some(leadership) = self.consensus.leaderships.get_mut(&term) else { return Ok(()) };
@@ -156,7 +156,7 @@ impl World {
         Ok(())
     }
 
-    /// What a leader has in its memory.
+    /// A leader's in-memory session data.
     pub(super) fn heard(&self, term: u64) -> Heard {
         let leadership = &self.consensus.leaderships[&term];
         let contacts = leadership.contacts.values().map(|contact| {
@@ -179,7 +179,7 @@ impl World {
         }
     }
 
-    /// Sends commands on their way into the log.
+    /// Proposes commands and returns their ticket.
     pub(super) fn propose(&mut self, term: u64, commands: Vec<Command>, origin: Origin) -> u64 {
         let ticket = self.consensus.next_number();
         let proposal = Proposal { term, commands, origin, is_late: false };
@@ -189,9 +189,8 @@ impl World {
         ticket
     }
 
-    /// A proposal gets into the log if its leader still leads, after all that the same leader has
-    /// proposed before. While nobody leads it waits for a quorum, or for an election to decide. What
-    /// a person asked for may turn up later.
+    /// Commits a proposal in order, if its leader still leads. Without a leader it waits for a
+    /// quorum or an election. An operator's request may still commit later.
     pub(super) fn commit_or_lose(&mut self, ticket: u64) -> Verdict {
         let Some(proposal) = self.consensus.proposals.get(&ticket) else { return Ok(()) };
         let (latest, is_late) = (self.consensus.term, proposal.is_late);
@@ -230,8 +229,8 @@ impl World {
         Ok(())
     }
 
-    /// Of what the leader before had proposed and not got agreed on, the log of the new one has the
-    /// first part. It counts before anything that the new one does.
+    /// A new leader inherits a prefix of its predecessor's uncommitted proposals, which commit
+    /// before its own.
     fn inherit(&mut self, term: u64, before: u64) -> Verdict {
         let tickets = self.tickets_of(before);
         let kept = self.random.index(tickets.len() + 1);
@@ -333,7 +332,7 @@ impl World {
         }
     }
 
-    /// A voter takes over what is new, if it hears the leader.
+    /// Applies new entries on a voter that can reach the leader.
     pub(super) fn follow(&mut self, place: Place) -> Verdict {
         let Some(replica) = &mut self.boards[place].replica else { return Ok(()) };
         replica.is_applying = false;
@@ -358,7 +357,7 @@ impl World {
     }
 }
 
-/// A state as a snapshot carries it to another board.
+/// Round-trips a state through a snapshot.
 pub(super) fn copied(state: &ClusterState) -> ClusterState {
     snapshot::decode(&snapshot::encode(state)).expect("a snapshot reads back")
 }

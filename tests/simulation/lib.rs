@@ -1,19 +1,19 @@
-//! The whole decision-making of a cluster in a simulated world, deterministic and much faster than
-//! real time: `cargo simulate --seed S --hours H`.
+//! Deterministic simulation of a cluster's decision logic, much faster than real time: `cargo
+//! simulate --seed S --hours H`.
 //!
-//! A world is a rack of boards, the consensus that they keep, and people who ask things of it. The
-//! decisions are the product's own ([`bramble_cluster::ClusterState::apply`],
-//! [`bramble_planner::plan_cluster`], [`bramble_planner::plan_node`]); containers, time, network and
-//! power are simulated. Everything follows from the seed.
+//! A world consists of nodes, their consensus and operators. The decisions are the product's
+//! ([`bramble_cluster::ClusterState::apply`], [`bramble_planner::plan_cluster`],
+//! [`bramble_planner::plan_node`]); containers, time, network and power are simulated. The seed
+//! determines everything.
 //!
-//! Each round has two phases. First chaos: messages are held up, doubled and lost, boards lose power
-//! or their cable, daemons crash, leaders are deposed, cards are replaced, containers die, while
-//! people create, change and remove services and drain boards. Then everything is made good, and the
-//! cluster has to come to rest as it should be. The invariants are under `simulation/invariants/`,
-//! one file each; the first breach ends the run.
+//! Each round has two phases. The first injects faults: messages are delayed, duplicated and lost,
+//! nodes lose power or connectivity, daemons and containers crash, leaders are deposed and SD cards
+//! are replaced, while operators change services and drain nodes. The second heals all faults, and
+//! the cluster must converge. The invariants are in `simulation/invariants/`, one per file; the
+//! first violation ends the run.
 //!
-//! Time jumps from event to event. Heartbeats are no events: what they would have told follows from
-//! who heard whom since when.
+//! Time jumps from event to event. Heartbeats are not events: their effect is derived from
+//! connectivity over time.
 
 pub mod replication;
 
@@ -47,11 +47,11 @@ pub use self::{invariants::Breach, random::Random, storage::MIGRATION_FAULTS};
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
 
-/// The state must not change for this long for the world to count as at rest: longer than the
-/// longest restart back-off.
+/// How long the state must be unchanged to count as converged. It exceeds the longest restart
+/// backoff.
 const REST: u64 = 70_000;
 
-/// How long a healed world may take to come to rest.
+/// The timeout for a healed world to converge.
 const REST_WITHIN: u64 = 20 * MINUTE;
 
 /// How a world is run.
@@ -59,7 +59,8 @@ const REST_WITHIN: u64 = 20 * MINUTE;
 pub struct Options {
     /// Whether everything that happens is printed.
     pub is_traced: bool,
-    /// Whether answers to heartbeats overtake a changed assignment. The product's do not; this shows why.
+    /// Whether heartbeat responses can overtake a changed assignment. This shows why the product
+    /// forbids it.
     pub answers_overtake: bool,
     /// Whether the nodes track volumes, and people deploy, move and restore stateful services.
     pub tracks_volumes: bool,
@@ -71,7 +72,7 @@ pub struct Options {
     pub skips_handover: bool,
 }
 
-/// A run that went well.
+/// The statistics of a successful run.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Summary {
     /// Milliseconds simulated.
@@ -82,7 +83,7 @@ pub struct Summary {
     pub entries: u64,
     /// Checks of invariants.
     pub checks: u64,
-    /// Times that the cluster came to rest.
+    /// The number of times that the cluster converged.
     pub rests: u64,
     /// One bit for each of the [`MIGRATION_FAULTS`] that was injected.
     pub migration_faults: u32,
@@ -91,7 +92,7 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Counts another run in.
+    /// Adds another run's statistics.
     pub const fn add(&mut self, other: &Self) {
         self.simulated += other.simulated;
         self.events += other.events;
@@ -126,7 +127,7 @@ pub struct Failure {
     pub options: Options,
     /// When it happened, in milliseconds of the world.
     pub at: u64,
-    /// What happened.
+    /// An invariant violation.
     pub breach: Breach,
 }
 
@@ -178,7 +179,7 @@ pub fn simulate(seed: u64, hours: u64, options: Options) -> Result<Summary, Fail
     }
 }
 
-/// The first board founds the cluster; the others come up and join.
+/// The first node bootstraps the cluster; the others start and join.
 fn found(world: &mut World) -> Verdict {
     let command = world.founding();
     let mut state = ClusterState::default();
@@ -201,7 +202,7 @@ fn found(world: &mut World) -> Verdict {
     world.run_until(world.now + 5_000)
 }
 
-/// Things go wrong, and people ask for things, for so many milliseconds.
+/// Injects faults and operator requests for a duration.
 fn cause_trouble(world: &mut World, milliseconds: u64) -> Verdict {
     world.is_healing = false;
     world.schedule_in(100, Event::Operate);
@@ -210,7 +211,7 @@ fn cause_trouble(world: &mut World, milliseconds: u64) -> Verdict {
     world.run_until(world.now + milliseconds)
 }
 
-/// Everything is made good, and the cluster comes to rest as it should be.
+/// Heals all faults and checks that the cluster converges.
 fn come_to_rest(world: &mut World) -> Verdict {
     world.heal();
     let healed_at = world.now;
@@ -243,7 +244,7 @@ fn come_to_rest(world: &mut World) -> Verdict {
         }
         replicas_agree::check_bytes(&replica.state, state)?;
     }
-    // Nobody needs the entries any more.
+    // Compact the log.
     world.consensus.forgotten += world.consensus.log.len();
     world.consensus.log.clear();
     Ok(())

@@ -1,4 +1,5 @@
-//! What people ask of the cluster, at random: services come, change, go; boards drain and return.
+//! Random operator requests: creating, updating and removing services, and draining and
+//! reactivating nodes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,11 +19,12 @@ use super::{
     world::{Event, World},
 };
 
-/// Services at the same time, at most.
+/// The maximum number of services.
 const SERVICES: usize = 5;
-/// Containers of boards' own on a network at the same time, at most: more and more would fill it.
+/// The maximum number of standalone containers, which would otherwise exhaust a network.
 const GUESTS: usize = 20;
-/// Networks at the same time, at most: every third service is on all, and each plan would cost more than the last.
+/// The maximum number of networks. Every third service joins all, so planning would keep slowing
+/// down.
 const NETWORKS: usize = 5;
 
 impl World {
@@ -45,7 +47,7 @@ impl World {
     fn wish(&mut self) -> Option<Command> {
         self.wishes += 1;
         let number = self.wishes;
-        // Without giving up the borrow of the leader's state, chance is drawn from a copy.
+        // A separate generator avoids a conflict with the borrow of the leader's state.
         let mut random = Random::new(self.random.draw());
         let (_, _, state) = self.leader()?;
         if let Some(command) = network_wish(state, number) {
@@ -87,7 +89,7 @@ impl World {
         }
     }
 
-    /// Founds the cluster on the first board.
+    /// Bootstraps the cluster on the first node.
     pub(super) fn founding(&mut self) -> Command {
         let cluster = Cluster {
             id: ClusterId::from_random(self.random.id()),
@@ -108,7 +110,7 @@ impl World {
         Command::Found { cluster: Box::new(cluster), node: Box::new(node) }
     }
 
-    /// A person tidies up: nodes whose boards are no more are removed.
+    /// Removes the members that no longer exist, as an operator would.
     pub(super) fn tidy_up(&mut self) {
         let Some((term, _, state)) = self.leader() else { return };
         let is_gone = |id| self.boards.iter().all(|board| board.id != id);
@@ -139,7 +141,7 @@ fn network_wish(state: &ClusterState, number: u64) -> Option<Command> {
     }
 }
 
-/// Containers of boards' own come to a network and go.
+/// Attaches or removes a standalone container.
 fn guest_wish(state: &ClusterState, number: u64) -> Option<Command> {
     let network = state.networks().values().find(|network| !network.spec.is_ingress)?;
     if number.is_multiple_of(3) || state.guests().len() >= GUESTS {
@@ -180,7 +182,7 @@ pub(super) fn node_wish(state: &ClusterState, random: &mut Random) -> Option<Com
         }
         _ => {
             let is_down = node.status.state == NodeState::Down;
-            // A removed board comes back with a fresh card, as another node.
+            // A removed node returns with a blank SD card and a new ID.
             return is_down.then_some(Command::RemoveNode { id: node.id, is_forced: false });
         }
     }
@@ -325,7 +327,7 @@ fn update(random: &mut Random, on_partition: OnPartition) -> UpdateConfig {
         ]),
         monitor: random.pick(&[Duration::ZERO, Duration::from_secs(5)]),
         max_failure_millionths: random.pick(&[0, 0, 300_000]),
-        // What must not run twice can not start before it stops.
+        // A task that must not run twice cannot be updated start-first.
         order: match (on_partition, random.percent(40)) {
             (OnPartition::Keep, true) => UpdateOrder::StartFirst,
             _ => UpdateOrder::StopFirst,

@@ -1,4 +1,4 @@
-//! Chance, from a seed: the splitmix64 generator. The same seed draws the same on every machine.
+//! The splitmix64 generator. A seed gives the same sequence on every machine.
 
 /// A seeded generator.
 #[derive(Debug, Clone)]
@@ -26,7 +26,7 @@ impl Random {
         low + self.draw() % (high - low + 1)
     }
 
-    /// True so many times in a hundred.
+    /// True with the given probability in percent.
     pub const fn percent(&mut self, times: u64) -> bool {
         self.draw() % 100 < times
     }

@@ -1,4 +1,4 @@
-//! What passes between leaders and boards, and what becomes of it on the way.
+//! Sessions between leaders and nodes, with message faults.
 
 use std::sync::Arc;
 
@@ -17,13 +17,13 @@ use super::{
 
 /// Between two heartbeats, in milliseconds.
 const HEARTBEAT: u64 = 200;
-/// How old a leader's quorum is when it answers, at most.
+/// The maximum age of a leader's quorum confirmation in a response.
 const QUORUM_AGE: u64 = 100;
 /// How long a heartbeat and its answer take.
 const ROUND_TRIP: u64 = 10;
 
 impl World {
-    /// When the board was last confirmed by the quorum: heartbeats are not events of their own. The
+    /// When the node was last confirmed by the quorum: heartbeats are not events of their own. The
     /// leader sends what has changed before it answers.
     pub(super) fn confirmed_at(&self, place: Place) -> Option<u64> {
         let board = &self.boards[place];
@@ -44,7 +44,7 @@ impl World {
         known.max(sent_at.map(|sent_at| sent_at - QUORUM_AGE))
     }
 
-    /// Whether the board's session is alive at both ends and on the way.
+    /// Whether the node's session is alive at both ends and on the way.
     pub(super) fn is_through(&self, place: Place) -> bool {
         let Some(session) = self.boards[place].agent.session else { return false };
         let Some(leadership) = self.consensus.leaderships.get(&session.term) else { return false };
@@ -53,14 +53,14 @@ impl World {
             && contact.is_some_and(|contact| contact.number == session.number)
     }
 
-    /// Notes what heartbeats have told so far; before anything changes that they depend on.
+    /// Records the heartbeat confirmations so far. Call it before changing their inputs.
     pub(super) fn freeze(&mut self) {
         for place in 0..self.boards.len() {
             self.boards[place].agent.confirmed_at = self.confirmed_at(place);
         }
     }
 
-    /// Makes a change to power, cables or daemons, and lets everybody notice as they would.
+    /// Changes power, links or daemons, and propagates the effects.
     pub(super) fn change_links(&mut self, change: impl FnOnce(&mut Self)) {
         self.freeze();
         change(self);
@@ -96,7 +96,7 @@ impl World {
         }
     }
 
-    /// A board without a session looks for a leader.
+    /// A node without a session looks for a leader.
     pub(super) fn connect(&mut self, place: Place) {
         if !self.boards[place].is_up || self.is_through(place) {
             return;
@@ -133,7 +133,7 @@ impl World {
         }
     }
 
-    /// A removed board is told so, and starts afresh with a new card.
+    /// Rejects a removed node, which restarts with a blank SD card.
     fn refuse(&mut self, place: Place) {
         let delay = self.random.between(500, 3_000);
         if self.consensus.voters.contains(&self.boards[place].id) {
@@ -176,7 +176,7 @@ impl World {
         self.look(place, 10);
     }
 
-    /// Boards whose tasks have changed get their assignments soon.
+    /// Nodes whose tasks have changed get their assignments soon.
     pub(super) fn dispatch_all(&mut self, term: u64) {
         self.close_removed(term);
         let Some(leadership) = self.consensus.leaderships.get(&term) else { return };
@@ -199,7 +199,7 @@ impl World {
         }
     }
 
-    /// The leader hangs up on boards that were removed.
+    /// Closes the sessions of removed nodes.
     fn close_removed(&mut self, term: u64) {
         let Some(leadership) = self.consensus.leaderships.get_mut(&term) else { return };
         let Some(replica) = &self.boards[leadership.place].replica else { return };
@@ -210,7 +210,7 @@ impl World {
         }
     }
 
-    /// The leader sends a board its assignment; it may be held up, doubled, or break the session.
+    /// Sends an assignment, which may be delayed or duplicated, or break the session.
     pub(super) fn dispatch(&mut self, term: u64, place: Place) {
         let Some(leadership) = self.consensus.leaderships.get_mut(&term) else { return };
         let Some(replica) = &self.boards[leadership.place].replica else { return };
@@ -222,7 +222,7 @@ impl World {
         let session = contact.number;
         let trouble = self.conditions.trouble_percent;
         if self.random.percent(trouble) {
-            // It is lost on its way, and with it the answers to heartbeats that would follow.
+            // It is lost, together with all later heartbeat responses.
             self.break_session(place, session);
             return;
         }
@@ -341,7 +341,7 @@ impl World {
     }
 }
 
-/// What a board says when it joins.
+/// A node's join request.
 pub(super) fn admission(board: &Board, place: Place, tracks_volumes: bool) -> NodeAdmission {
     NodeAdmission {
         id: board.id,

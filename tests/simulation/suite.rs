@@ -16,13 +16,14 @@ use bramble_simulation::{
 #[global_allocator]
 static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
 
-/// Cluster-hours of fresh seeds. A campaign has thousands: `tests/run simulated-hours`.
+/// Cluster-hours of fresh seeds. The soak test runs thousands: `tests/run simulated-hours`.
 const FRESH_HOURS: usize = 10;
 
-/// Each seed that once broke an invariant, in a file that says how: `<seed> <hours>`. The worlds
-/// behind the seeds change when the simulator draws otherwise; then they are a sample as any other.
+/// Replays each seed that once violated an invariant. Its file describes the failure and holds
+/// `<seed> <hours>`. If the simulator's use of randomness changes, the seeds become ordinary
+/// samples.
 #[test]
-fn worlds_that_once_broke_hold() {
+fn regression_seeds_pass() {
     let worlds: Vec<(u64, u64)> = seed_files().iter().map(|path| world_of(path)).collect();
     assert!(worlds.len() >= 10, "the committed seeds are gone");
     let total = run(&worlds);
@@ -32,12 +33,12 @@ fn worlds_that_once_broke_hold() {
 
 /// Whatever the seed, no invariant breaks.
 #[test]
-fn fresh_cluster_hours_hold() {
+fn fresh_seeds_pass() {
     let worlds: Vec<(u64, u64)> = (now()..).take(FRESH_HOURS).map(|seed| (seed, 1)).collect();
     println!("fresh seeds: {}", run(&worlds));
 }
 
-/// The answer to a heartbeat vouches for the assignment that a board has.
+/// A heartbeat response confirms the node's current assignment.
 #[test]
 fn an_answer_that_overtakes_a_changed_assignment_lets_a_task_run_twice() {
     let options = Options { answers_overtake: true, ..Options::default() };
@@ -124,7 +125,7 @@ fn each_weakening_of_the_replication_protocol_is_detected() {
 
 /// The same seed is the same world: a failure can be replayed.
 #[test]
-fn a_seed_always_tells_the_same_story() {
+fn runs_with_one_seed_are_identical() {
     for seed in [5, 36] {
         let stories =
             [(); 2].map(|()| simulate(seed, 1, Options::default()).expect("it holds").to_string());

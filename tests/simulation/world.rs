@@ -1,4 +1,4 @@
-//! The simulated world: a rack of boards, a consensus, time that jumps from event to event.
+//! The simulated world: nodes, consensus and a discrete-event clock.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,16 +17,15 @@ use super::{
 /// [`bramble_planner::timing::CUT_OFF_AFTER`], in milliseconds.
 const CUT_OFF_AFTER: u64 = bramble_planner::timing::CUT_OFF_AFTER.as_millis() as u64;
 
-/// Drawn apart, and so that the worlds of the seeds committed before there were volumes stay as they
-/// were when they broke.
+/// Selects worlds with volumes independently, so that older regression seeds keep their behaviour.
 const VOLUMES: u64 = 2_962;
 
-/// Something that happens at some time.
+/// A scheduled event.
 #[derive(Debug, Clone)]
 pub(super) enum Event {
-    /// Something goes wrong.
+    /// A fault is injected.
     Disturb,
-    /// A person does something.
+    /// An operator makes a request.
     Operate,
     /// The power goes, unless the daemon has restarted since.
     PowerOff { place: Place, daemon_life: u64 },
@@ -34,23 +33,23 @@ pub(super) enum Event {
     PowerOn(Place),
     /// The daemon starts.
     DaemonUp { place: Place, daemon_life: u64 },
-    /// The keeper's lease for what must not run twice runs out.
+    /// The supervisor's lease for `on_partition: stop` tasks expires.
     LeaseEnd { place: Place, power_life: u64 },
-    /// A board gets onto another side of the network.
+    /// A node moves to another network partition.
     Move { place: Place, side: u32 },
     /// The voters choose a leader, if they need one.
     Elect,
-    /// A deposed leader hears of it.
+    /// A deposed leader steps down.
     Resign(u64),
-    /// A proposal gets into the log, or is lost.
+    /// A proposal commits or is lost.
     Commit(u64),
-    /// A voter takes over what is new in the log.
+    /// A voter applies new log entries.
     Apply(Place),
     /// A leader plans.
     Lead(u64),
-    /// A leader sends a board its assignment.
+    /// A leader sends a node its assignment.
     Dispatch { term: u64, place: Place },
-    /// A board looks for a leader.
+    /// A node looks for a leader.
     Connect(Place),
     /// An assignment arrives.
     Assigned { place: Place, session: u64, assignment: Arc<Assignment>, is_copy: bool },
@@ -64,22 +63,22 @@ pub(super) enum Event {
     Deliver { nodes: [NodeId; 2], started: bramble_cluster::Version, stored: Box<Stored> },
     /// A node fails during a migration.
     Fail(Place),
-    /// The agent looks.
+    /// The agent runs an iteration.
     Round(Place),
-    /// Something that was begun ends.
+    /// A pending action completes.
     Effect { place: Place, power_life: u64, daemon_life: u64, task: TaskId, effect: Effect },
 }
 
 /// How the simulated worlds differ from each other.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Conditions {
-    /// Boards in the rack.
+    /// The number of nodes.
     pub(super) boards: usize,
-    /// Between two disturbances, on average, in milliseconds.
+    /// The mean time between faults, in milliseconds.
     pub(super) disturbance: u64,
-    /// Between two acts of people, on average, in milliseconds.
+    /// The mean time between operator requests, in milliseconds.
     pub(super) operation: u64,
-    /// How often a message is lost, doubled or held up.
+    /// The percentage of messages that are lost, duplicated or delayed.
     pub(super) trouble_percent: u64,
     /// Whether some of the services have local volumes.
     pub(super) has_volumes: bool,
@@ -93,10 +92,10 @@ pub(super) struct World {
     pub(super) conditions: Conditions,
     pub(super) boards: Vec<Board>,
     pub(super) consensus: Consensus,
-    /// What people have asked for so far; it numbers services and their revisions.
+    /// The count of operator requests, which numbers services and revisions.
     pub(super) wishes: u64,
     pub(super) behaviours: BTreeMap<ServiceId, Behaviour>,
-    /// Nothing goes wrong any more.
+    /// Whether fault injection has stopped.
     pub(super) is_healing: bool,
     pub(super) judges: Judges,
     pub(super) options: Options,
@@ -144,7 +143,7 @@ impl World {
         self.schedule(self.now + delay, event);
     }
 
-    /// Lets everything happen until `end`.
+    /// Processes events until `end`.
     pub(super) fn run_until(&mut self, end: u64) -> Verdict {
         while let Some(entry) = self.queue.first_entry() {
             if entry.key().0 > end {
@@ -206,7 +205,7 @@ impl World {
         Ok(())
     }
 
-    /// Wakes a board's agent within so many milliseconds.
+    /// Wakes a node's agent within so many milliseconds.
     pub(super) fn look(&mut self, place: Place, within: u64) {
         let at = self.now + self.random.between(1, within);
         let board = &mut self.boards[place];
@@ -232,7 +231,7 @@ impl World {
         }
         let confirmed_at = self.boards[place].agent.confirmed_at;
         let is_cut_off = confirmed_at.is_none_or(|at| self.now >= at + CUT_OFF_AFTER);
-        // An agent that counted itself as cut off looks again when a heartbeat is answered.
+        // A partitioned agent wakes on the next heartbeat response.
         let answer_at = (is_cut_off && self.is_through(place)).then_some(self.now + 200);
         if let Some(wake_at) = [wake_at, answer_at].into_iter().flatten().min() {
             // The agent's timers are exact to some milliseconds.
@@ -275,7 +274,7 @@ impl World {
         Behaviours { behaviours: &self.behaviours, is_healing: self.is_healing }.of(service)
     }
 
-    /// A container came alive: it may crash or finish some day.
+    /// Schedules a started container's crash or completion, if any.
     fn let_live(&mut self, place: Place, task: TaskId) {
         let board = &self.boards[place];
         let (power_life, daemon_life) = (board.power_life, board.daemon_life);
@@ -308,7 +307,7 @@ impl World {
         Some((*term, place, &self.boards[place].replica.as_ref()?.state))
     }
 
-    /// Whether a majority of the voters hears this board.
+    /// Whether a node can reach a majority of the voters.
     pub(super) fn has_quorum(&self, place: Place) -> bool {
         let (voters, me) = (&self.consensus.voters, &self.boards[place]);
         let heard = self.boards.iter().filter(|it| it.hears(me) && voters.contains(&it.id));
@@ -345,7 +344,7 @@ impl World {
         }
     }
 
-    /// Whether no container has started or ended just now: the leader knows of all there is.
+    /// Whether no container started or exited recently, so that the leader's view is current.
     pub(super) fn is_still(&self) -> bool {
         let just_now = self.now.saturating_sub(5_000);
         let mut containers = self.boards.iter().flat_map(|board| board.containers.values());
@@ -373,7 +372,7 @@ pub(super) fn newest(boards: &[Board]) -> &ClusterState {
     &newest.expect("some board votes").state
 }
 
-/// A board with a fresh card.
+/// A node with a blank SD card.
 pub(super) fn board(random: &mut Random) -> Board {
     let gibibyte = 1 << 30;
     Board {

@@ -1,6 +1,6 @@
-//! **An address is assigned once.** No two of the tasks that have not ended, the services, and the
-//! containers of boards' own have the same address, each has addresses of its own networks alone, no two networks have one in common, and no two
-//! boards the same number.
+//! **An address is assigned once.** Non-terminal tasks, services and standalone containers have
+//! distinct addresses, and only on their own networks. Subnets do not overlap, and node numbers are
+//! unique.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use bramble_cluster::{DesiredState, NodeId, Task, TaskState, Version};
 
-/// What of a task was true before an entry.
+/// A task's state before an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in super::super) struct Past {
     pub(in super::super) version: Version,
@@ -16,7 +16,7 @@ pub(in super::super) struct Past {
 /// What is known of an entry besides its commands.
 #[derive(Debug, Default)]
 pub(in super::super) struct Committed {
-    /// The boards that had said goodbye to the leader when it planned.
+    /// The nodes that had announced a shutdown when the leader planned.
     pub(in super::super) leaving: BTreeSet<NodeId>,
     /// The version that it was planned against, if it was planned.
     pub(in super::super) planned_at: Option<Version>,

@@ -1,8 +1,8 @@
-//! What people ask of the boards, judged apart from the planner.
+//! Placement constraints, evaluated independently of the planner.
 
 use bramble_cluster::{ConstraintOperator, Node, Placement};
 
-/// A second opinion on the scheduler's constraints.
+/// A test oracle for the scheduler's constraints.
 pub(in super::super) fn meets(node: &Node, placement: &Placement) -> bool {
     placement.constraints.iter().all(|constraint| {
         assert_eq!(constraint.attribute, "node.labels.room", "people ask for nothing else");

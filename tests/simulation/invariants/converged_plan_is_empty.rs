@@ -1,6 +1,6 @@
-//! **The plan of a converged cluster is empty.** At any time, planning again and again at the same
-//! instant comes to an empty plan in a bounded number of rounds; an empty plan does not ask to be made
-//! again at once; and in a cluster at rest the next plan is empty.
+//! **The plan of a converged cluster is empty.** Replanning at one instant always reaches an empty
+//! plan in a bounded number of rounds, an empty plan requests no immediate wake-up, and a converged
+//! cluster's next plan is empty.
 
 use bramble_cluster::{ClusterState, Entry, Timestamp};
 use bramble_planner::{Heard, plan_cluster};
@@ -10,7 +10,7 @@ use crate::world::World;
 
 const NAME: &str = "converged_plan_is_empty";
 
-/// So many plans may follow from one another at the same instant.
+/// The maximum number of consecutive plans at one instant.
 const ROUNDS: usize = 40;
 
 /// Plans at one instant until there is nothing to plan.
@@ -39,7 +39,7 @@ pub(in super::super) fn waits(wake_at: Timestamp, now: Timestamp) -> Verdict {
     broken(NAME, format!("an empty plan at {now:?} requests a wakeup at {wake_at:?}"))
 }
 
-/// In a cluster at rest.
+/// Checks a converged cluster.
 pub(in super::super) fn check(world: &World) -> Verdict {
     let Some((term, _, state)) = world.leader() else {
         return broken(NAME, "no leader".to_owned());

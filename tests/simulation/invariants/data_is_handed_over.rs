@@ -10,7 +10,7 @@ const NAME: &str = "data_is_handed_over";
 /// The volume that the workload passes from service to service.
 pub(crate) const VOLUME: &str = "ledger";
 
-/// `task` just came alive on the node.
+/// Checks `task`, which has just started on the node.
 pub(super) fn check(board: &Board, task: TaskId) -> Verdict {
     let mounts = |container: &Container| container.spec.local_volumes().any(|name| name == VOLUME);
     if !mounts(&board.containers[&task]) {

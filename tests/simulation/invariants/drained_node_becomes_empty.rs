@@ -1,5 +1,5 @@
-//! **A drained node becomes empty.** When everything has come to rest, nothing runs on a drained
-//! board and nothing is meant to, whether or not its tasks found another place.
+//! **A drained node becomes empty.** After convergence, a drained node has no running or desired
+//! tasks, whether or not they were rescheduled.
 
 use bramble_cluster::Availability;
 

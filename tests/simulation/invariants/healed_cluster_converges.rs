@@ -1,8 +1,8 @@
-//! **A healed cluster converges.** Once nothing goes wrong any more it comes to rest, and then
-//! - every board is Ready, the right number of them votes, and their roles say so;
-//! - every slot has what its service wants: a task that runs, or one that has ended and is not to be
-//!   replaced, or one that waits, says why, and in fact fits nowhere;
-//! - the boards run exactly what the state says that they run, and nothing is left of other tasks.
+//! **A healed cluster converges.** After the last fault:
+//! - every node is Ready, the voter count is correct, and roles match the voter set;
+//! - every slot has a running task, a terminal task that is not to be replaced, or a pending task
+//!   that has a reason and really fits nowhere;
+//! - nodes run exactly the tasks in the state, and nothing remains of others.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ pub(in super::super) fn check(world: &World) -> Verdict {
     Ok(())
 }
 
-/// The run did not come to rest.
+/// Reports that the run did not converge.
 pub(in super::super) fn restless(minutes: u64) -> Verdict {
     broken(
         NAME,
@@ -160,7 +160,7 @@ fn check_claim(state: &ClusterState, service: &Service, task: &Task) -> Verdict 
     broken(NAME, format!("a task of {} should run: {task:?}", service.spec.name))
 }
 
-/// A second opinion on the scheduler's filters.
+/// A test oracle for the scheduler's filters.
 fn fits(state: &ClusterState, service: &Service, task: &Task, node: &Node) -> bool {
     if let Slot::Node(slot) = task.slot
         && slot != node.id

@@ -1,4 +1,4 @@
-//! **What a leader's planner keeps changes no plan.** Each is that of a planner which has seen nothing before.
+//! **Incremental planning is exact.** Each plan equals that of a fresh planner.
 
 use bramble_cluster::{ClusterState, Timestamp};
 use bramble_planner::{Heard, Plan, Planner};

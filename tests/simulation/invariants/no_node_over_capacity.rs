@@ -1,5 +1,5 @@
-//! **No node is over its capacity.** What the tasks of a node that have not ended reserve is never
-//! more than the node has, and the state's own sum says the same.
+//! **No node is over its capacity.** The reservations of a node's non-terminal tasks never exceed
+//! its resources, and equal the state's own total.
 
 use std::collections::BTreeMap;
 

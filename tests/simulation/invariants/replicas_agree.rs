@@ -18,7 +18,7 @@ pub(super) fn check(replica: &ClusterState, leader: &ClusterState) -> Verdict {
     Ok(())
 }
 
-/// The thorough form, for a cluster at rest: the bytes are the same, too, and read back as the same.
+/// The thorough check for a converged cluster: snapshots are identical and round-trip.
 pub(in super::super) fn check_bytes(replica: &ClusterState, leader: &ClusterState) -> Verdict {
     check(replica, leader)?;
     let bytes = snapshot::encode(replica);

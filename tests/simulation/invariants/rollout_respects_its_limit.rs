@@ -1,14 +1,13 @@
-//! **A roll-out respects its limit.** At no time does it have more than `parallelism` slots in
-//! transition. A slot is in transition
-//! - from when a roll-out asks its running task to stop and nothing else runs in it, or from when it
-//!   creates a new task beside a running one,
-//! - until the new task runs or has ended, or is given up so that the old one goes on alone, or the
-//!   slot is filled anew because a board was lost, or it is scaled away, or its board is not there
-//!   (each slot of a global service belongs to one, and each slot with a local volume).
+//! **A rollout respects its limit.** It never has more than `parallelism` slots in transition. A
+//! slot is in transition
+//! - from when the rollout stops its only running task, or creates a task beside a running one,
+//! - until the new task runs, ends or is cancelled in favour of the old one, or the slot is
+//!   refilled after a node failure, is scaled away, or is pinned to an unavailable node (global
+//!   services and local volumes).
 //!
-//! A plan that was under way when a person asked for another roll-out, or changed a board that the
-//! plan judged, counts for nothing.
-//! Tasks that stop for other reasons (scaling, draining, leaving, changed labels) do not count.
+//! A plan is exempt if an operator started another rollout, or changed a node that it evaluated,
+//! while it was in flight. Tasks that stop for other reasons (scaling, draining, leaving, changed
+//! labels) do not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +24,7 @@ use super::{
 
 const NAME: &str = "rollout_respects_its_limit";
 
-/// The slots in transition of each roll-out.
+/// The slots in transition of each rollout.
 #[derive(Debug, Default)]
 pub(super) struct Rollouts(BTreeMap<ServiceId, (Version, BTreeSet<Slot>)>);
 
@@ -114,7 +113,7 @@ fn is_settled(state: &ClusterState, service: &Service, slot: Slot) -> bool {
     is_given_up || claims.iter().any(has_moved_on)
 }
 
-/// Whether a roll-out puts the slot of this change into transition.
+/// Whether a rollout puts the slot of this change into transition.
 fn begins(
     state: &ClusterState,
     service: &Service,
@@ -144,7 +143,7 @@ fn begins(
     }
 }
 
-/// Whether the task's board is there and may keep it.
+/// Whether the task's node is there and may keep it.
 fn is_served(state: &ClusterState, task: &Task) -> bool {
     let Some(id) = task.node else { return true };
     state.node(id).is_some_and(|node| {

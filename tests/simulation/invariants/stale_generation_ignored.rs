@@ -1,5 +1,5 @@
-//! **A stale generation is ignored.** In the life of a daemon the assignments that its board takes
-//! over never get older, however late and in whatever order they arrive.
+//! **A stale generation is ignored.** The generations that one daemon process accepts never
+//! decrease, however assignments are delayed or reordered.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::board::Place;
 
 const NAME: &str = "stale_generation_ignored";
 
-/// The newest generation that each life of a daemon has taken over.
+/// The newest generation that each daemon process has accepted.
 #[derive(Debug, Default)]
 pub(super) struct Generations(BTreeMap<Place, ((u64, u64), Generation)>);
 

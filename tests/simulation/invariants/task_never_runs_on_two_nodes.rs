@@ -1,11 +1,10 @@
-//! **A task never runs on two nodes.** Of containers that are alive at the same instant:
-//! - no two are of the same task;
-//! - no two are of the same slot of a service that says `on_partition: stop` and updates stop-first:
-//!   what must not run twice has stopped before the leader starts another, whoever is cut off;
-//!   only a task created while the service updated start-first may run beside another.
+//! **A task never runs on two nodes.** Among simultaneously live containers:
+//! - no two belong to the same task;
+//! - no two share a slot of a stop-first service with `on_partition: stop`, under any partition.
+//!   Only a task created while the service was start-first may run beside another.
 //!
-//! Slots of other services may be filled twice: on purpose for a moment (start-first), and by boards
-//! that are cut off for as long as they are.
+//! Other services' slots may be filled twice: briefly for start-first updates, and for the duration
+//! of a partition.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +34,7 @@ impl Exclusive {
         }
     }
 
-    /// `task` just came alive at `place`.
+    /// Checks `task`, which has just started at `place`.
     pub(super) fn check(&self, boards: &[Board], place: Place, task: TaskId) -> Verdict {
         let started = &boards[place].containers[&task];
         for (other_place, board) in boards.iter().enumerate() {

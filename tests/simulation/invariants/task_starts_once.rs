@@ -1,5 +1,5 @@
-//! **A task starts once.** Until its board loses power no container of a task comes alive a second
-//! time, whatever became of the first and of the reports about it: those may still be on their way.
+//! **A task starts once.** Within one boot of its node, a task never starts a second container,
+//! even if reports about the first are still in flight.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +10,12 @@ use crate::board::{Board, Place};
 
 const NAME: &str = "task_starts_once";
 
-/// What has started, and in which life of its board.
+/// The started tasks, by node and boot.
 #[derive(Debug, Default)]
 pub(super) struct Starts(BTreeSet<(Place, u64, TaskId)>);
 
 impl Starts {
-    /// `task` just came alive at `place`.
+    /// Checks `task`, which has just started at `place`.
     pub(super) fn check(&mut self, boards: &[Board], place: Place, task: TaskId) -> Verdict {
         if self.0.insert((place, boards[place].power_life, task)) {
             return Ok(());

@@ -1,5 +1,5 @@
-//! **A task's state never goes back.** Its state and its desired state only move forward; it never
-//! changes its node; what has ended stays as it ended; a task that was forgotten is not created again.
+//! **A task's state never goes back.** Its actual and desired states only advance, its node never
+//! changes, a terminal state is final, and a removed task is not created again.
 
 use bramble_cluster::TaskState;
 

@@ -1,15 +1,15 @@
-//! What checking an invariant comes to.
+//! The result of an invariant check.
 
-/// An invariant is broken.
+/// An invariant violation.
 #[derive(Debug, Clone)]
 pub struct Breach {
-    /// Which: the name of its file.
+    /// The invariant's file name.
     pub invariant: &'static str,
-    /// How.
+    /// The details.
     pub text: String,
 }
 
-/// Whether all is well.
+/// The result of an invariant check.
 pub(in super::super) type Verdict = Result<(), Breach>;
 
 pub(in super::super) fn broken(invariant: &'static str, text: String) -> Verdict {

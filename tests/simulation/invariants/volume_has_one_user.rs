@@ -1,5 +1,6 @@
-//! **A volume has one user.** No two containers of a slot are alive on a board at the same instant if
-//! they have a local volume and their service updates stop-first: they would write the same files.
+//! **A volume has one user.** No two containers of a slot are alive on a node at the same instant
+//! if they have a local volume and their service updates stop-first: they would write the same
+//! files.
 
 use bramble_cluster::TaskId;
 
@@ -8,7 +9,7 @@ use crate::board::{Board, Process};
 
 const NAME: &str = "volume_has_one_user";
 
-/// `task` just came alive on the board.
+/// Checks `task`, which has just started on the node.
 pub(super) fn check(board: &Board, task: TaskId) -> Verdict {
     let started = &board.containers[&task];
     if started.spec.local_volume().is_none() {

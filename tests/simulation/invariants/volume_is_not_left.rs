@@ -19,7 +19,8 @@ const NAME: &str = "volume_is_not_left";
 pub(super) struct Volumes {
     /// Of each slot, and which entry created the task that ran there.
     places: BTreeMap<(ServiceId, Slot), (Version, NodeId)>,
-    /// The services that might leave theirs before the last entry: it may have taken that back.
+    /// The services that could leave their volumes before the last entry, which may have revoked
+    /// that.
     leaving: BTreeSet<ServiceId>,
 }
 
