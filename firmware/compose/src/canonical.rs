@@ -1,4 +1,4 @@
-//! Short forms, written out.
+//! Expansion of short syntax to long syntax.
 
 use serde_json::{Map, Value, json};
 
@@ -8,12 +8,12 @@ use crate::{
     port, volume,
 };
 
-/// Ports that all services publish together.
+/// Maximum number of published ports across all services.
 const PORTS: usize = 70_000;
 
 type Rule = fn(Value) -> Result<Value, String>;
 
-/// What may be written shorter than it is.
+/// The keys that have a short syntax.
 const RULES: &[(&str, Rule)] = &[
     ("services.*.build", |value| named(value, "context")),
     ("services.*.configs.[]", |value| named(value, "source")),
@@ -36,7 +36,7 @@ const RULES: &[(&str, Rule)] = &[
     ("include.[]", |value| named(value, "path")),
 ];
 
-/// Writes out every short form below a place.
+/// Expands all short syntax below `place`.
 pub(crate) fn write_out(value: &mut Value, place: &Place) -> Result<(), ComposeError> {
     if let Some(rule) = place::find(RULES, place) {
         let written = rule(value.take());
@@ -55,7 +55,7 @@ pub(crate) fn write_out(value: &mut Value, place: &Place) -> Result<(), ComposeE
     }
 }
 
-/// Refuses more ports than anybody publishes: few words may stand for very many.
+/// Limits the number of published ports, because a short range can expand to thousands.
 pub(crate) fn check_ports(model: &Value) -> Result<(), ComposeError> {
     let mut all = 0;
     for (name, service) in model["services"].as_object().into_iter().flatten() {
@@ -69,7 +69,7 @@ pub(crate) fn check_ports(model: &Value) -> Result<(), ComposeError> {
     Ok(())
 }
 
-/// Fills what is not said with what it means then.
+/// Fills in defaults for omitted keys.
 pub(crate) fn fill_defaults(model: &mut Value) {
     for service in services(model) {
         if let Some(build) = service.get_mut("build").and_then(Value::as_object_mut) {
@@ -161,7 +161,7 @@ fn dependencies(value: Value) -> Result<Value, String> {
 fn device(value: Value) -> Result<Value, String> {
     let Value::String(text) = &value else { return Ok(value) };
     let mut parts: Vec<&str> = text.split(':').collect();
-    // What is plugged in has colons in its name: `usb:10c4:ea60`.
+    // USB device names contain colons: `usb:10c4:ea60`.
     if parts[0] == "usb" && parts.len() > 2 {
         let name = &text[..parts[..3].join(":").len()];
         parts.splice(..3, [name]);
@@ -212,7 +212,7 @@ fn mount(value: Value) -> Result<Value, String> {
     }
 }
 
-/// `external: {name: x}` is what `name: x` and `external: true` were once.
+/// Converts the legacy `external: {name: x}` to `name: x` and `external: true`.
 fn external(value: Value) -> Result<Value, String> {
     let Value::Object(mut object) = value else {
         return if value.is_null() { Ok(value) } else { Err(wrong(&value, "mapping")) };

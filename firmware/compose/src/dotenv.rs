@@ -1,11 +1,11 @@
-//! Files of variables: `.env`, and what `env_file` names.
+//! Parser for `.env` and `env_file` files.
 
 use crate::{files::Environment, template::substitute};
 
-/// Bytes of all values of a file.
+/// Maximum total size of a file's values.
 const BYTES: usize = 4 << 20;
 
-/// Reads a file of variables. Values may name variables that come before, or are in `outer`.
+/// Parses an environment file. Values may refer to earlier variables or to those in `outer`.
 pub(crate) fn read(text: &str, outer: &Environment) -> Result<Environment, String> {
     let (mut found, mut known) = (Environment::new(), outer.clone());
     let mut bytes = 0;
@@ -34,7 +34,7 @@ pub(crate) fn read(text: &str, outer: &Environment) -> Result<Environment, Strin
         }
         let has_value = rest[end..].starts_with(['=', ':']);
         if !has_value {
-            // A name alone is what it is outside.
+            // A bare name inherits its value from `outer`.
             if let Some(value) = outer.get(&name) {
                 found.insert(name, value.clone());
             }
@@ -57,13 +57,13 @@ pub(crate) fn read(text: &str, outer: &Environment) -> Result<Environment, Strin
     }
 }
 
-/// Whether variables in a value count.
+/// Whether a value is interpolated.
 enum Text {
     Plain(String),
     Literal(String),
 }
 
-/// A value, and what comes after it.
+/// Parses a value and returns the remaining input.
 fn value(text: &str) -> Result<(Text, &str), String> {
     let Some(quote) = text.chars().next().filter(|first| "'\"".contains(*first)) else {
         let (line, rest) = text.split_once('\n').unwrap_or((text, ""));

@@ -1,16 +1,16 @@
-//! What is wrong with a Compose file.
+//! Compose file errors.
 
-/// What is wrong with a Compose file, and where.
+/// An error in a Compose file, with its location.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}{reason}", where_it_is(.file, *.line, .place))]
 pub struct ComposeError {
-    /// The file; empty if it is none's fault.
+    /// The file; empty if the error is not specific to one.
     pub file: String,
     /// The line, from 1; 0 if it is not known.
     pub line: usize,
     /// The place in the model, `services.web.ports`; may be empty.
     pub place: String,
-    /// What is wrong there.
+    /// The error message.
     pub reason: String,
 }
 

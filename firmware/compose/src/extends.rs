@@ -1,4 +1,4 @@
-//! `extends`: a service that begins as another one.
+//! `extends`: inheritance between services.
 
 use std::path::{Path, PathBuf};
 
@@ -6,10 +6,10 @@ use serde_json::{Map, Value};
 
 use crate::{canonical, error::ComposeError, loading::Loading, merge, normalize, place::Place};
 
-/// Services that begin as others that begin as others.
+/// Maximum length of an `extends` chain.
 const DEPTH: usize = 32;
 
-/// Writes out all services that extend others.
+/// Resolves `extends` in all services.
 pub(crate) fn apply(
     loading: &mut Loading<'_>,
     folder: &Path,
@@ -25,14 +25,14 @@ pub(crate) fn apply(
     Ok(())
 }
 
-/// Where services are looked for.
+/// The file in which base services are looked up.
 struct Source<'a> {
     folder: &'a Path,
     file: String,
     services: &'a Map<String, Value>,
 }
 
-/// A service with what it extends.
+/// Merges a service with its base services.
 fn whole(
     loading: &mut Loading<'_>,
     source: &Source<'_>,
@@ -84,7 +84,7 @@ fn whole(
     merge::merge(base, service, &place)
 }
 
-/// What a value takes, roughly.
+/// Estimates a value's memory use.
 fn size(value: &Value) -> usize {
     const EACH: usize = 64;
     EACH + match value {

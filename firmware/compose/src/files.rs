@@ -1,8 +1,8 @@
-//! What a Compose file may name beside itself.
+//! Access to the files and variables that a Compose file refers to.
 
 use std::{collections::BTreeMap, io, path::Path};
 
-/// Bytes of a file of text.
+/// Maximum size of a text file.
 const BYTES: usize = 1 << 20;
 
 /// Variables and their values.

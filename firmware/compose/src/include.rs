@@ -1,4 +1,4 @@
-//! `include`: other Compose files, each with its own folder and variables.
+//! `include`: other Compose files, each with its own directory and variables.
 
 use std::path::{Path, PathBuf};
 
@@ -13,10 +13,10 @@ use crate::{
     place::Place,
 };
 
-/// Files in files.
+/// Maximum `include` depth.
 const DEPTH: usize = 16;
 
-/// Adds what a file includes to what it says itself.
+/// Merges included files into `root`.
 pub(crate) fn apply(
     loading: &mut Loading<'_>,
     folder: &Path,
@@ -45,7 +45,7 @@ pub(crate) fn apply(
             for (name, object) in objects {
                 let place: Place = vec![kind.to_owned(), name.clone()];
                 let own = root[kind].as_object_mut().and_then(|known| known.remove(&name));
-                // What the file says itself counts more than what it includes.
+                // The including file takes precedence.
                 root[kind][&name] = match own {
                     Some(own) => merge::merge(object, own, &place)?,
                     None => object,
@@ -56,7 +56,7 @@ pub(crate) fn apply(
     Ok(())
 }
 
-/// One entry: its files as a model, with paths as they are from the including file's folder.
+/// Loads one `include` entry, with paths relative to the including file's directory.
 fn one(
     loading: &mut Loading<'_>,
     folder: &Path,

@@ -1,23 +1,24 @@
-//! Compose files: what they mean, and what a cluster has to create for them.
+//! Parses Compose files and translates them to cluster objects.
 //!
 //! This crate reads the [Compose Specification](https://compose-spec.io) as Docker Compose does.
-//! Files and the environment come in as arguments ([`Files`], [`Environment`]). Only [`deploy`] does
-//! I/O: it calls a cluster through a trait, and reads the files that it packs.
+//! Files and the environment are arguments ([`Files`], [`Environment`]). Only [`deploy`] does I/O:
+//! it calls a cluster through a trait, and reads the files that it packs.
 //!
 //! # Terms
-//! - **model**: what the files say together, in JSON, with every short form written out and every name
-//!   settled: what `docker compose config --format json` prints.
-//! - **place**: where a value is in the model, `services.web.ports`.
-//! - **stack**: a model as objects of a cluster ([`stack`]): networks, secrets, configs, services.
+//! - **model**: the merged files as JSON, with short syntax expanded and names resolved, as printed
+//!   by `docker compose config --format json`.
+//! - **place**: a key path in the model, such as `services.web.ports`.
+//! - **stack**: a model as cluster objects ([`stack`]): networks, secrets, configs, services.
 //!
 //! # From text to model
-//! `yaml` (values, aliases, merge keys) → `template` (variables) → `include`, `extends` → `merge` (several
-//! files) → `canonical` (short forms) → `normalize` (defaults, names) → `references` → `shape` (units, types).
+//! `yaml` (values, aliases, merge keys) → `template` (variables) → `include`, `extends` → `merge`
+//! (several files) → `canonical` (short forms) → `normalize` (defaults, names) → `references` →
+//! `shape` (units, types).
 //!
 //! # Invariants
-//! - What is read is bounded: bytes, values (aliases counted as often as they are used), depth.
+//! - Input is bounded in bytes, values (each use of an alias counts) and depth.
 //! - Only the model is untyped. A stack and its previews use the types of `bramble_api_types`.
-//! - Unknown keys are named in a warning and never fail.
+//! - Unknown keys cause a warning, never an error.
 
 #![forbid(unsafe_code)]
 

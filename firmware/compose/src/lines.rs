@@ -1,4 +1,4 @@
-//! The lines of the files that say what a model says, to name them when something is wrong.
+//! Maps model keys to source lines for error messages.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ impl Lines {
         }
     }
 
-    /// The line of a place, or of what it is in, and how many of its keys are there.
+    /// Returns the line of a key path or its nearest parent, and the number of keys matched.
     pub(crate) fn find(&self, place: &str) -> (usize, usize) {
         let (mut lines, mut line, mut depth) = (self, 0, 0);
         for key in place.split('.') {
@@ -41,8 +41,8 @@ impl Origins {
         self.0.push((file.to_owned(), lines));
     }
 
-    /// Names the file and the line of an error that names its place alone. Of files that say the same,
-    /// the last one counts.
+    /// Adds the file and line to an error that has only a key path. If several files set the key,
+    /// the last one wins.
     pub(crate) fn locate(&self, error: ComposeError) -> ComposeError {
         if !error.file.is_empty() || error.place.is_empty() {
             return error;

@@ -21,37 +21,37 @@ use crate::{
     yaml::Document,
 };
 
-/// What is to be loaded.
+/// Options for loading a project.
 #[derive(Debug, Clone, Default)]
 pub struct Request {
     /// The Compose files; later ones add to earlier ones.
     pub files: Vec<PathBuf>,
-    /// Where relative paths begin.
+    /// The base directory for relative paths.
     pub folder: PathBuf,
-    /// The stack's name; what the files say, or the folder's name, if it is empty.
+    /// The stack name. If empty, defaults to the name in the files, then to the directory name.
     pub name: String,
     /// Variables.
     pub environment: Environment,
     /// The files of variables to read instead of `.env`; later ones take precedence.
     pub env_files: Vec<PathBuf>,
-    /// The profiles whose services count, too; `*` is all.
+    /// The enabled profiles; `*` enables all.
     pub profiles: Vec<String>,
     /// Whether relative paths stay as they are written.
     pub keeps_paths: bool,
 }
 
-/// What Compose files say together.
+/// The merged and normalized Compose files.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Model {
     /// The stack's name.
     pub name: String,
     /// What `docker compose config --format json` prints.
     pub json: Value,
-    /// What a person should know: unknown keys, variables that are not set.
+    /// Warnings, such as unknown keys and unset variables.
     pub warnings: Vec<String>,
     /// See [`crate::stack::Stack::relative_paths`].
     pub(crate) relative_paths: BTreeMap<String, String>,
-    /// Where the files say it.
+    /// Source locations.
     pub(crate) origins: Origins,
     /// The variables, including those from files.
     pub(crate) environment: Environment,
@@ -78,7 +78,7 @@ pub fn load(request: &Request, files: &dyn Files) -> Result<Model, ComposeError>
     }
 }
 
-/// Makes a model of what the files say together.
+/// Normalizes the merged files into a model.
 fn settle(
     request: &Request,
     mut loading: Loading<'_>,
@@ -117,7 +117,7 @@ fn settle(
     })
 }
 
-/// The stack's name: as it was asked for, as the files say, or as the folder is called.
+/// Takes the stack name from the request, the files or the directory, in that order.
 fn name(
     request: &Request,
     model: &Value,
@@ -137,7 +137,7 @@ fn name(
     Ok(plain.to_owned())
 }
 
-/// Reads one file, and adds what it says to what is known.
+/// Reads one file and merges it into `model`.
 fn read(
     loading: &mut Loading<'_>,
     folder: &Path,
@@ -185,7 +185,7 @@ fn add(
     canonical::check_ports(&model)?;
     unique::enforce(&mut model, &Place::new());
     canonical::write_out(&mut model, &Place::new())?;
-    // Written out, more may be seen to be the same.
+    // Expansion can reveal more duplicates.
     unique::enforce(&mut model, &Place::new());
     Ok(model)
 }

@@ -1,4 +1,4 @@
-//! What is under way while Compose files are read.
+//! State shared while loading Compose files.
 
 use std::{
     collections::BTreeSet,
@@ -15,22 +15,22 @@ use crate::{
     yaml::{self, Document},
 };
 
-/// Bytes of all files together; one that is read again counts again.
+/// Maximum total input size. A file counts each time it is read.
 const BYTES: usize = 4 << 20;
 
-/// Reads one file, and adds what it says to what is known.
+/// Reads one file and merges it into the model.
 pub(crate) type Read = fn(&mut Loading<'_>, &Path, &Path, Value) -> Result<Value, ComposeError>;
 
-/// What is under way.
+/// The loader's state.
 pub(crate) struct Loading<'a> {
     pub(crate) files: &'a dyn Files,
     pub(crate) environment: Environment,
     pub(crate) warnings: Vec<String>,
     /// Variables that are not set.
     pub(crate) missing: BTreeSet<String>,
-    /// The files that are open: none may lead to itself.
+    /// The files being loaded, for cycle detection.
     pub(crate) open: Vec<PathBuf>,
-    /// Where the files that were read say what.
+    /// Source locations in the files read so far.
     pub(crate) origins: Origins,
     /// Bytes that may still be read.
     left: usize,
@@ -43,7 +43,7 @@ impl<'a> Loading<'a> {
         Self { files, environment, warnings, missing, open, origins, left: BYTES }
     }
 
-    /// Counts what is read or written out once more: few bytes may ask for much.
+    /// Charges input or expansion to the size budget, because a small file can expand enormously.
     pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), ComposeError> {
         let left = self.left.checked_sub(bytes);
         self.left = left.ok_or_else(|| {

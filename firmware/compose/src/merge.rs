@@ -1,4 +1,4 @@
-//! Several files, one model: what a later file says is added, or takes the place.
+//! Merging of Compose files: later files extend or override earlier ones.
 
 use std::collections::BTreeSet;
 
@@ -10,18 +10,18 @@ use crate::{
     shape::text,
 };
 
-/// How two values of a place become one, where it is not the usual way.
+/// A merge rule that overrides the default for a key.
 #[derive(Debug, Clone, Copy)]
 enum Rule {
-    /// The later one alone counts.
+    /// The later value wins.
     Replace,
     /// Mappings count as lists of `key=value`; the lists are joined.
     Join,
     /// Lists count as mappings of keys; the mappings are merged.
     Keys,
-    /// Merged if both have the same driver, else the later one counts.
+    /// Merged if both have the same driver; otherwise the later value wins.
     SameDriver,
-    /// A text is the context.
+    /// A string is shorthand for the build context.
     Build,
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn merge(earlier: Value, later: Value, place: &Place) -> Result<Value
         (earlier, Value::Null) => Ok(earlier),
         (Value::Object(earlier), Value::Object(later)) => mappings(earlier, later, place),
         (Value::Array(mut earlier), Value::Array(later)) => {
-            // What is there already is not added again.
+            // Skip duplicates.
             let known: BTreeSet<String> = earlier.iter().map(Value::to_string).collect();
             earlier.extend(later.into_iter().filter(|member| !known.contains(&member.to_string())));
             Ok(earlier.into())
@@ -137,7 +137,7 @@ fn as_keys(value: Value) -> Map<String, Value> {
     }
 }
 
-/// Takes away what a later file says does not count.
+/// Removes the keys that a later file resets or overrides.
 pub(crate) fn forget(value: &mut Value, places: &BTreeSet<Place>, here: &Place) {
     let Value::Object(mapping) = value else { return };
     if places.is_empty() {
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_later_file_adds_to_what_is_there_or_takes_its_place() {
+    fn a_later_file_extends_or_overrides_an_earlier_one() {
         let earlier = json!({"services": {"web": {
             "command": ["a"], "environment": {"A": 1, "B": null}, "ports": ["80"],
             "networks": ["one"], "image": "old", "group_add": ["a", "b"],

@@ -1,4 +1,4 @@
-//! What a model means without saying it: networks, names, files' contents, paths.
+//! Resolves a model's implicit networks, names, file contents and paths.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ use crate::{
     volume,
 };
 
-/// Refuses what is no mapping where only a mapping makes sense.
+/// Rejects other types where a mapping is required.
 pub(crate) fn check_mappings(model: &Value) -> Result<(), ComposeError> {
     for section in ["services", "networks", "volumes", "secrets", "configs"] {
         let refuse =
@@ -26,7 +26,7 @@ pub(crate) fn check_mappings(model: &Value) -> Result<(), ComposeError> {
             other => return refuse(&[section.to_owned()], other),
         };
         for (name, object) in all {
-            // What a service is has to be said.
+            // Only services may not be null.
             if !(object.is_object() || (object.is_null() && section != "services")) {
                 return refuse(&[section.to_owned(), name.clone()], object);
             }
@@ -35,7 +35,7 @@ pub(crate) fn check_mappings(model: &Value) -> Result<(), ComposeError> {
     Ok(())
 }
 
-/// Leaves out the services of profiles that were not asked for.
+/// Removes services whose profiles are not enabled.
 pub(crate) fn choose_services(model: &mut Value, profiles: &[String]) -> Result<(), ComposeError> {
     let Some(all) = model.get_mut("services").and_then(Value::as_object_mut) else { return Ok(()) };
     all.retain(|_, service| {
@@ -57,7 +57,7 @@ pub(crate) fn choose_services(model: &mut Value, profiles: &[String]) -> Result<
     Ok(())
 }
 
-/// Takes in what `env_file` and `label_file` name: what a service says itself counts more.
+/// Loads `env_file` and `label_file`. Inline values take precedence.
 pub(crate) fn read_files(
     model: &mut Value,
     folder: &Path,
@@ -114,7 +114,7 @@ pub(crate) fn mapping(value: Value) -> Map<String, Value> {
     }
 }
 
-/// Settles networks, names and dependencies. Relative paths begin at `folder`, if there is one.
+/// Resolves networks, names and dependencies, and relative paths against `folder` if given.
 pub(crate) fn settle(
     model: &mut Value,
     name: &str,
@@ -209,7 +209,7 @@ fn settle_scale(service: &mut Map<String, Value>) -> Result<(), ComposeError> {
     }
 }
 
-/// A variable without a value is what it is outside.
+/// A variable without a value inherits it from the environment.
 fn settle_variables(service: &mut Map<String, Value>, environment: &Environment) {
     let resolve = |variables: Value| {
         let mut variables = mapping(variables);
@@ -230,7 +230,7 @@ fn settle_variables(service: &mut Map<String, Value>, environment: &Environment)
     }
 }
 
-/// Who shares something with another service needs it.
+/// Adds implicit dependencies on the services that this one links to or shares resources with.
 fn depend_on_links(service: &mut Map<String, Value>) {
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let first = |value: String| value.split(':').next().unwrap_or_default().to_owned();
@@ -257,7 +257,7 @@ fn depend_on_links(service: &mut Map<String, Value>) {
     }
 }
 
-/// `~/data` is in the home of who deploys.
+/// Expands `~` to the deploying user's home directory.
 fn move_home(model: &mut Value, home: &str) {
     let mounts = services(model).filter_map(|service| service.get_mut("volumes"));
     for mount in mounts.filter_map(Value::as_array_mut).flatten() {
@@ -284,7 +284,7 @@ pub(crate) fn relative_paths(model: &Value, folder: &Path) -> BTreeMap<String, S
     sources.filter(is_relative).map(forms).collect()
 }
 
-/// Lets relative paths begin at a folder.
+/// Resolves relative paths against `folder`.
 pub(crate) fn move_paths(model: &mut Value, folder: &Path) {
     let moved = |path: &mut Value| {
         let Some(text) = path.as_str() else { return };

@@ -1,10 +1,10 @@
-//! Published ports in one word: `8080:80`, `127.0.0.1:3000-3005:3000-3005/udp`.
+//! Short port syntax: `8080:80`, `127.0.0.1:3000-3005:3000-3005/udp`.
 
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-/// Writes a port, or several, out in full.
+/// Expands a port or range to long syntax.
 pub(crate) fn ports(text: &str) -> Result<Vec<Value>, String> {
     let (rest, protocol) = match text.rsplit_once('/') {
         Some((rest, protocol)) => (rest, protocol.to_ascii_lowercase()),
@@ -48,12 +48,12 @@ pub(crate) fn ports(text: &str) -> Result<Vec<Value>, String> {
             (format!("{target}/{protocol}"), port)
         })
         .collect();
-    // Docker sorts them as texts.
+    // Docker sorts them as strings.
     all.sort_by(|one, other| one.0.cmp(&other.0));
     Ok(all.into_iter().map(|(_, port)| port).collect())
 }
 
-/// How many ports a word stands for; what makes no sense is one.
+/// Counts the ports in a specification. An invalid one counts as one port.
 pub(crate) fn count(text: &str) -> usize {
     let target = text.split('/').next().and_then(|text| text.rsplit(':').next());
     let (first, last) = target.and_then(|target| range(target).ok()).unwrap_or_default();
@@ -80,14 +80,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_counted_before_they_are_written_out() {
+    fn ports_are_counted_without_expansion() {
         for (text, number) in [("80", 1), ("1.2.3.4:1-9:11-19/udp", 9), ("1-9:80", 1), ("x", 1)] {
             assert_eq!(count(text), number, "{text}");
         }
     }
 
     #[test]
-    fn ports_are_written_out() {
+    fn short_port_syntax_is_expanded() {
         let all = |text| ports(text).expect("sound");
         assert_eq!(
             all("8080:80"),

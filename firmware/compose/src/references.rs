@@ -1,4 +1,4 @@
-//! What services refer to: it must be there, and what nobody refers to is left out.
+//! Validates the references of services and removes unused objects.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +6,7 @@ use serde_json::{Map, Value};
 
 use crate::error::ComposeError;
 
-/// Leaves out the networks, volumes, secrets and configs that no service uses; refuses a service that
-/// uses one that is not there.
+/// Removes unused networks, volumes, secrets and configs, and rejects undefined ones.
 pub(crate) fn keep_used(model: &mut Value) -> Result<(), ComposeError> {
     for (kind, noun) in [
         ("networks", "network"),
@@ -37,7 +36,7 @@ pub(crate) fn keep_used(model: &mut Value) -> Result<(), ComposeError> {
     Ok(())
 }
 
-/// What of a kind a service names.
+/// The names of the objects of one kind that a service refers to.
 fn names(service: &Value, kind: &str) -> Vec<String> {
     if kind == "networks" {
         return service[kind].as_object().map(Map::keys).into_iter().flatten().cloned().collect();

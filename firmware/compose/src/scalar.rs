@@ -1,4 +1,4 @@
-//! What a word means where YAML does not say: null, a boolean, a number, or itself.
+//! Resolves untagged YAML scalars to null, a boolean, a number or a string.
 
 use serde_json::{Number, Value};
 
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_mean_what_docker_takes_them_for() {
+    fn scalars_resolve_as_in_docker() {
         for (text, value) in [
             ("0440", json!(288)),
             ("0x1F", json!(31)),

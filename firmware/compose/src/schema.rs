@@ -1,33 +1,33 @@
-//! What there is in a model, and of what kind it is.
+//! The model's keys and their types.
 
-/// The kind of a value; says also when it is left out, as Docker leaves it out.
+/// The type of a value, and when it is omitted to match Docker's output.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Kind {
-    /// A text; left out if it is empty. Numbers count as texts.
+    /// A string, omitted if empty. Numbers are converted.
     Text,
     /// A boolean; left out if it is false.
     Flag,
-    /// A boolean that may be unsaid.
+    /// An optional boolean.
     OptionalFlag,
-    /// A boolean that is true unless said; left out if it is true.
+    /// A boolean that defaults to true; omitted if true.
     OptOut,
     /// A number; left out if it is 0.
     Number,
-    /// A number that may be unsaid.
+    /// An optional number.
     OptionalNumber,
-    /// Bytes (`50M`), written as a text of digits.
+    /// A size (`50M`), serialized as a decimal string.
     Bytes,
-    /// A time (`1m30s`); left out if it is zero.
+    /// A duration (`1m30s`), omitted if zero.
     Time,
-    /// A time that may be unsaid.
+    /// An optional duration.
     OptionalTime,
     /// Permission bits, written in octal.
     Mode,
-    /// A command line: words, or one text. Always there, `null` if nobody says it.
+    /// A command line, as a list or a string. Always present, `null` if unset.
     Command,
-    /// A health check's test: words, or one text for a shell.
+    /// A health check test, as a list or a shell command.
     Test,
-    /// Texts.
+    /// A list of strings.
     Texts,
     /// `key=value`, each with a value.
     Mapping,
@@ -39,9 +39,9 @@ pub(crate) enum Kind {
     Limits,
     /// Anything, as it is.
     Any,
-    /// What has these fields; may be unsaid.
+    /// An optional object.
     Object(Fields),
-    /// What has these fields; there even if nobody says it.
+    /// An object that is present even if unset.
     Always(Fields),
     /// Objects by name.
     Objects(Fields),

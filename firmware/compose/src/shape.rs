@@ -1,4 +1,4 @@
-//! Values as what they are: sizes, times, lists, mappings; unknown keys are named and left out.
+//! Converts values to their schema types. Unknown keys are dropped with a warning.
 
 use bramble_units::{DurationSyntax, format_duration, parse_duration, parse_signed_size};
 use serde_json::{Map, Value, json};
@@ -16,7 +16,7 @@ pub(crate) fn shape(model: Value, warnings: &mut Vec<String>) -> Result<Value, C
     let Value::Object(mut model) = model else {
         return Err(ComposeError::new("the Compose file is empty"));
     };
-    // Of the times when files had versions.
+    // The `version` key is obsolete.
     model.remove("version");
     let mut shaped = object(model.clone(), MODEL, &Place::new(), warnings)?;
     shaped.extend(model.into_iter().filter(|(key, _)| key.starts_with("x-")));
@@ -157,7 +157,7 @@ fn number(value: &Value) -> Option<Value> {
     }
 }
 
-/// Permission bits; a number is what it is, a text is octal.
+/// Parses permission bits from a number or an octal string.
 fn mode(value: &Value) -> Option<Value> {
     let bits = match value {
         Value::Number(number) => number.as_i64()?,
@@ -265,7 +265,7 @@ fn objects(
         let inner = next(place, &name);
         let value = match value {
             Value::Object(values) => object(values, fields, &inner, warnings)?.into(),
-            // A network that a service is on without saying more.
+            // A network attachment without options.
             Value::Null => Value::Null,
             other => return Err(ComposeError::at(&inner, wrong(&other, "mapping"))),
         };

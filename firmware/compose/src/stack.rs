@@ -1,8 +1,8 @@
-//! A model as the objects of a cluster, in the words of the Docker Engine API.
+//! Translates a model to Docker Engine API objects.
 //!
-//! What `docker stack deploy` makes of a file, this makes too, with the same names and labels, so that
-//! either can go on where the other was. It knows more: dependencies, contents of secrets and configs
-//! that stand in the file or in a variable.
+//! Names and labels match those of `docker stack deploy`, so either tool can update the other's
+//! stacks. Dependencies are also supported, as are secrets and configs defined inline or by a
+//! variable.
 
 mod beside;
 mod build;
@@ -52,7 +52,7 @@ pub use preview::remarks;
 
 /// The label that keeps the image as the file names it. Docker's.
 pub const IMAGE_LABEL: &str = "com.docker.stack.image";
-/// The label that says what a service waits for before its first task starts: `db=healthy job=done`.
+/// The label listing the dependencies that gate a service's first task: `db=healthy job=done`.
 pub const DEPENDS_LABEL: &str = "bramble.depends-on";
 
 /// The objects of a stack, each as it is created.
@@ -68,7 +68,7 @@ pub struct Stack {
     pub configs: Vec<DocumentSpec>,
     /// Services.
     pub services: Vec<ServiceSpec>,
-    /// What a person should know: what a cluster has no use for.
+    /// Warnings about settings that have no effect in a cluster.
     pub warnings: Vec<String>,
     /// The bind sources that the files give as relative paths: `/home/pi/shop/data` maps to `./data`.
     pub relative_paths: BTreeMap<String, String>,
@@ -86,7 +86,7 @@ pub struct Stack {
     pub(crate) volumes_from: BTreeMap<String, Vec<(String, bool)>>,
     /// The directory that relative paths start from.
     folder: PathBuf,
-    /// Where the files say all that.
+    /// Source locations.
     origins: Origins,
 }
 
@@ -105,7 +105,7 @@ impl Stack {
         (found.line > 0).then_some((found.file, found.line))
     }
 
-    /// Why one of its services cannot be, with the line that names it.
+    /// Builds an error located at a service's definition.
     pub fn refuse(&self, service: &str, reason: impl Into<String>) -> ComposeError {
         let own = service.strip_prefix(&format!("{}_", self.name)).unwrap_or(service);
         let place = ["services".to_owned(), own.to_owned()];
@@ -172,7 +172,7 @@ fn objects(
     Ok(stack)
 }
 
-/// What a secret or a config holds.
+/// Reads the content of a secret or config.
 fn content(
     object: &Value,
     place: &Place,

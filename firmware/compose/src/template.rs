@@ -11,7 +11,7 @@ use crate::{
     place::{self, MEMBER, Place, next},
 };
 
-/// Variables in the defaults of variables.
+/// Maximum nesting of variables in defaults.
 const DEPTH: usize = 32;
 /// Bytes that variables may add to a file.
 const BYTES: usize = 4 << 20;
@@ -19,7 +19,7 @@ const BYTES: usize = 4 << 20;
 /// The message does not quote the text, which may be a password.
 const INVALID: &str = "invalid interpolation after `${`: use `$$` for a literal dollar sign";
 
-/// What a value that was written as a text is.
+/// The type that an interpolated string is converted to.
 #[derive(Debug, Clone, Copy)]
 enum Cast {
     Integer,
@@ -27,7 +27,7 @@ enum Cast {
     Flag,
 }
 
-/// Where a text means something else, since variables are always texts.
+/// Keys that need a type conversion, because interpolation yields strings.
 const CASTS: &[(&str, Cast)] = &[
     ("services.*.cpu_count", Cast::Integer),
     ("services.*.cpu_percent", Cast::Float),
@@ -73,7 +73,7 @@ const CASTS: &[(&str, Cast)] = &[
     ("configs.*.external", Cast::Flag),
 ];
 
-/// Fills the variables of all values; names in `missing` those that are not set.
+/// Interpolates all values and adds unset variables to `missing`.
 pub(crate) fn fill(
     value: &mut Value,
     environment: &Environment,
@@ -102,7 +102,7 @@ impl Cast {
     }
 }
 
-/// Fills the variables of a text.
+/// Interpolates a string.
 pub(crate) fn substitute(text: &str, environment: &Environment) -> Result<String, String> {
     let missing = &mut BTreeSet::new();
     Filling { environment, missing, depth: 0, left: BYTES }.fill(text)
@@ -175,7 +175,7 @@ impl Filling<'_> {
         Ok(filled)
     }
 
-    /// What `NAME:-other` is; `None` if it is no variable.
+    /// Expands `NAME:-other`; `None` if it is not a variable expression.
     fn braced(&mut self, text: &str) -> Option<Result<String, String>> {
         let name = name(text);
         if name.is_empty() {
@@ -228,7 +228,7 @@ fn name(text: &str) -> &str {
     &text[..end]
 }
 
-/// Where the brace ends that a text begins with.
+/// Finds the brace that matches the opening one.
 fn closing(text: &str) -> Option<usize> {
     let mut open = 0_u32;
     for (at, byte) in text.bytes().enumerate() {
@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn variables_are_filled_as_compose_fills_them() {
+    fn interpolation_matches_compose() {
         let environment: Environment =
             [("A", "one"), ("EMPTY", "")].map(|(name, value)| (name.into(), value.into())).into();
         let fill = |text: &str| substitute(text, &environment);

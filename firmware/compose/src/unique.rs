@@ -1,4 +1,4 @@
-//! Lists in which a member may be there once: the last one counts.
+//! List deduplication: the last entry wins.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::place::{self, Place, next};
 
-/// What tells two members of a list apart; `None` if nothing does.
+/// Returns the deduplication key of an entry, if it has one.
 type Key = fn(&Value) -> Option<String>;
 
 const LISTS: &[(&str, Key)] = &[
@@ -37,7 +37,7 @@ const LISTS: &[(&str, Key)] = &[
     ("services.*.volumes", target),
 ];
 
-/// Lets the last of equal members take the place of the first.
+/// Keeps the last duplicate, at the position of the first.
 pub(crate) fn enforce(value: &mut Value, place: &Place) {
     match value {
         Value::Object(mapping) => {

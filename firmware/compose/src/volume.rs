@@ -1,8 +1,8 @@
-//! Mounts in one word: `data:/var/lib/data`, `./conf:/etc/conf:ro`.
+//! Short mount syntax: `data:/var/lib/data`, `./conf:/etc/conf:ro`.
 
 use serde_json::{Map, Value, json};
 
-/// Writes a mount out in full.
+/// Expands a mount to long syntax.
 pub(crate) fn mount(text: &str) -> Result<Value, String> {
     let mut parts = sections(text);
     if text.is_empty() {
@@ -48,7 +48,7 @@ pub(crate) fn mount(text: &str) -> Result<Value, String> {
     Ok(mount)
 }
 
-/// Between the colons; that of a drive (`C:\`) is none.
+/// Splits at colons, except after a drive letter (`C:\`).
 fn sections(text: &str) -> Vec<String> {
     let (mut parts, mut part) = (Vec::new(), String::new());
     for letter in text.chars() {
@@ -64,7 +64,7 @@ fn sections(text: &str) -> Vec<String> {
     parts
 }
 
-/// Whether a source is a path of the board, and not a volume's name.
+/// Whether a source is a host path rather than a volume name.
 fn is_path(source: &str) -> bool {
     let is_drive = source.as_bytes().get(1) == Some(&b':');
     source.starts_with(['.', '/', '~']) || source.starts_with(r"\\") || is_drive
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mounts_are_written_out() {
+    fn short_mount_syntax_is_expanded() {
         let mount = |text| mount(text).expect("sound");
         assert_eq!(
             mount("data:/var/lib//data/"),

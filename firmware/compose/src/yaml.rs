@@ -1,4 +1,4 @@
-//! YAML as values: anchors, merge keys and tags are gone afterwards.
+//! Parses YAML, resolving anchors, merge keys and tags.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,32 +12,32 @@ use crate::{
     scalar,
 };
 
-/// Bytes of one file.
+/// Maximum file size.
 const BYTES: usize = 1 << 20;
-/// Values in one file; what an alias stands for counts each time.
+/// Maximum number of values in a file, after alias expansion.
 const VALUES: usize = 100_000;
-/// Bytes of text in one file; what an alias stands for counts each time.
+/// Maximum bytes of text in a file, after alias expansion.
 const TEXT: usize = 4 << 20;
-/// Values in values.
+/// Maximum nesting depth.
 const DEPTH: usize = 64;
-/// Bytes of the keys that lead to a value.
+/// Maximum length of a key path in bytes.
 const PLACE: usize = 1_024;
-/// Values that take away what earlier files said.
+/// Maximum number of `!reset` and `!override` tags.
 const RESETS: usize = 1_000;
 
 /// One document of a file.
 #[derive(Debug, Default)]
 pub(crate) struct Document {
-    /// What it says.
+    /// The parsed content.
     pub(crate) root: Value,
-    /// Where it is said.
+    /// Source lines.
     pub(crate) lines: Lines,
-    /// What other files said at these places does not count (`!reset`, `!override`).
+    /// Keys whose values from earlier files are discarded (`!reset`, `!override`).
     pub(crate) resets: BTreeSet<Place>,
 }
 
 impl Document {
-    /// The line of a place, or of what it is in.
+    /// The line of a key path or its nearest parent.
     pub(crate) fn line(&self, place: &str) -> usize {
         self.lines.find(place).0
     }
@@ -93,10 +93,10 @@ fn parse(text: &str) -> Result<Vec<Document>, ComposeError> {
 
 struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
-    /// What has a name, and how large it is; `None` while it is read.
+    /// Anchored values and their sizes; `None` while still being parsed.
     anchors: BTreeMap<usize, Option<(Value, Size)>>,
     size: Size,
-    /// What is kept beside the document, for aliases.
+    /// The size of the copies kept for aliases.
     copies: Size,
     document: Document,
 }
@@ -281,14 +281,14 @@ mod tests {
     }
 
     #[test]
-    fn a_long_text_is_not_repeated_without_end() {
+    fn aliased_text_is_bounded() {
         let text = format!("a: &a {}\nb: [{}]\n", "x".repeat(100_000), "*a, ".repeat(1_000));
         let error = read(&text).expect_err("it is a bomb");
         assert!(error.reason.contains("bytes of text"), "{error}");
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_with_its_line() {
+    fn invalid_yaml_is_rejected_with_its_line() {
         for (text, line, reason) in [
             ("a: 1\nb: 2\na: 3\n", 3, "duplicate key `a`"),
             ("a: &x\n  b: *x\n", 2, "refers to a value that contains it"),

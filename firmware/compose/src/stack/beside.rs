@@ -113,7 +113,7 @@ fn free_name(stack: &str, path: &str, configs: &[DocumentSpec]) -> String {
     let plain: String = path.chars().map(letter).collect();
     let mut names = (1_usize..).map(|number| {
         let end = if number == 1 { String::new() } else { format!("-{number}") };
-        // The end of a path tells more than its beginning.
+        // Keep the end of the path, which is more distinctive.
         let room = NAME_BYTES.saturating_sub(stack.len() + 1 + end.len());
         let cut = plain.len().saturating_sub(room);
         format!("{stack}_{}{end}", &plain[cut..])

@@ -1,4 +1,4 @@
-//! A service of a cluster in the words of Compose files, field by field: what a person compares.
+//! Field-by-field comparison of services, using Compose key names.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,13 +10,13 @@ use serde_json::Value;
 
 use super::{DEPENDS_LABEL, IMAGE_LABEL, STACK_LABEL, tree::entries};
 
-/// What stands in place of what is nobody's business.
+/// The placeholder for redacted values.
 pub(super) const HIDDEN: &str = "(not shown)";
 
-/// Parts of the names of variables that hold what is nobody's business.
+/// Substrings that mark a variable name as sensitive.
 const CONFIDENTIAL: &[&str] = &["PASS", "SECRET", "TOKEN", "KEY", "CREDENTIAL", "AUTH"];
 
-/// What differs between two specifications, each as `GET /services` writes them.
+/// Compares two specifications in the format of `GET /services`.
 pub(super) fn differences(old: &Value, new: &Value) -> Vec<Difference> {
     let (old, new) = (fields(old), fields(new));
     let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
@@ -34,8 +34,7 @@ pub(super) fn differences(old: &Value, new: &Value) -> Vec<Difference> {
     changed.map(difference).collect()
 }
 
-/// Whether a variable holds a password, or an address with one, or a share is opened by one. Plans are printed
-/// into logs.
+/// Whether a variable, URL or mount option contains a password. Plans end up in logs.
 fn is_confidential(field: &str, value: &str) -> bool {
     if field == "volumes" {
         return value.contains("password=") || value.contains("pass=");
@@ -58,11 +57,11 @@ enum Form {
     Variables,
     /// Nanoseconds.
     Time,
-    /// Billionths of a processor.
+    /// Nano-CPUs.
     Processors,
     /// Bytes.
     Bytes,
-    /// An image; the first digits of its digest tell enough.
+    /// An image, with its digest shortened.
     Image,
     /// Several objects, each in one word.
     Each(fn(&Value) -> String),
@@ -156,8 +155,8 @@ const FIELDS: &[(&str, &str, Form)] = &[
     ("EndpointSpec.Ports", "ports", Form::Each(port)),
 ];
 
-/// All that a specification says, by the names of Compose files. What is not in [`FIELDS`] keeps the
-/// API's name, in small letters.
+/// Flattens a specification to Compose keys. Fields missing from [`FIELDS`] keep their API name in
+/// lower case.
 fn fields(spec: &Value) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     let mode = spec["Mode"].as_object().and_then(|mode| mode.keys().next());
@@ -191,7 +190,7 @@ fn collect(path: &str, name: &str, value: &Value, found: &mut BTreeMap<String, S
         (Form::Left, _) | (_, Value::Null) => {}
         (Form::Plain, Value::Object(entries)) => {
             for (key, value) in entries {
-                // What the stack writes there by itself.
+                // Generated labels are hidden or mapped back to their Compose key.
                 match key.as_str() {
                     STACK_LABEL | IMAGE_LABEL => {}
                     DEPENDS_LABEL => drop(found.insert("depends_on".to_owned(), text(value))),
@@ -280,7 +279,7 @@ fn limit(limit: &Value) -> String {
     format!("{}={}:{}", part("Name"), part("Soft"), part("Hard"))
 }
 
-/// `shop_password`, and where it differs from the usual, as which file, whose, and with which mode.
+/// `shop_password`, followed by any non-default target, owner and mode.
 fn mounted_file(file: &Value) -> String {
     let name = ["SecretName", "ConfigName"].into_iter().find_map(|key| file.get(key)).map(text);
     let target = file.get("File").unwrap_or(&Value::Null);
@@ -353,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_has_the_names_of_compose_files() {
+    fn differences_use_compose_key_names() {
         let port = json!([{"TargetPort": 80, "PublishedPort": 8080, "Protocol": "tcp"}]);
         let old = spec(2, "web:1", json!(["A=1", "B=2"]), port);
         let new = spec(3, "web:2", json!(["A=1", "C=3"]), json!([]));
@@ -401,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_differs_in_what_is_mounted_is_said() {
+    fn every_mount_difference_is_reported() {
         let with = |mounts: Value| json!({"TaskTemplate": {"ContainerSpec": {"Mounts": mounts}}});
         let volume =
             json!({"Type": "volume", "Source": "data", "Target": "/data", "ReadOnly": true});

@@ -1,11 +1,11 @@
-//! Devices and privileges of a service. Swarm has no words for most of them: labels say them.
+//! Devices and privileges of a service. Most have no Swarm field and are encoded as labels.
 
 use bramble_api_types::privileges::Privileges;
 use serde_json::Value;
 
 use super::tree::items;
 
-/// What a service's labels say beside what its file says there. What has no meaning becomes a warning.
+/// Returns the generated labels for a service, and warns about unsupported settings.
 pub(super) fn labels(
     name: &str,
     service: &Value,
@@ -43,7 +43,7 @@ fn device(device: &Value) -> String {
     }
 }
 
-/// `security_opt` in the words of Swarm's specification.
+/// Translates `security_opt` to Swarm's privileges.
 pub(super) fn security(name: &str, service: &Value, warnings: &mut Vec<String>) -> Privileges {
     let mut privileges = Privileges::default();
     for option in items(&service["security_opt"]) {
@@ -51,7 +51,7 @@ pub(super) fn security(name: &str, service: &Value, warnings: &mut Vec<String>) 
         match option.split_once(['=', ':']).unwrap_or((option, "")) {
             ("no-new-privileges", value) => privileges.no_new_privileges = value != "false",
             ("seccomp", "unconfined") => privileges.seccomp.mode = "unconfined".to_owned(),
-            // No board has such labels.
+            // Nodes have no AppArmor or SELinux labels.
             ("apparmor" | "label", _) => {}
             _ => warnings.push(format!(
                 "services.{name}.security_opt: `{option}` is not supported and is ignored"

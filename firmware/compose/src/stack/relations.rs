@@ -1,4 +1,4 @@
-//! What the services of a model say about each other, collected in one pass.
+//! References between services, collected in one pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 

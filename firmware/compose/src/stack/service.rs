@@ -133,7 +133,7 @@ fn ignored_values(service: &Value) -> impl Iterator<Item = String> {
     restarts.chain(policy).chain(entrypoint)
 }
 
-/// What a service waits for, as its label says it.
+/// Encodes a service's dependencies as a label value.
 fn dependencies(stack: &str, service: &Value) -> String {
     let word = |needed: &Value| match needed["condition"].as_str() {
         Some("service_healthy") => "healthy",
@@ -213,7 +213,7 @@ fn restart_policy(service: &Value) -> Result<Option<RestartPolicy>, String> {
     }
     let restart = service["restart"].as_str().unwrap_or_default();
     let (name, attempts) = restart.split_once(':').unwrap_or((restart, ""));
-    // Compose would leave a failed container down, but in a cluster nobody is there to start it.
+    // Compose would leave a failed container down, but a cluster runs unattended.
     let condition = restart_condition(if name.is_empty() { "on-failure" } else { name });
     if !matches!(condition.as_str(), "any" | "on-failure" | "none") {
         return Ok(None);

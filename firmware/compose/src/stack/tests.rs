@@ -32,7 +32,7 @@ fn services(stack: &Stack) -> Vec<Value> {
 }
 
 #[test]
-fn a_tutorials_stack_becomes_what_docker_makes_of_it() {
+fn a_tutorial_stack_matches_dockers_translation() {
     let text = r#"
 version: "3"
 services:
@@ -104,7 +104,7 @@ configs: {conf: {content: 'a=${HOME_DIR:-b}'}}
 }
 
 #[test]
-fn what_is_wrong_is_named_with_its_line() {
+fn errors_include_the_line() {
     for (text, words) in [
         (
             "services:\n  web:\n    image: x\n    ports: [\"80:x\"]\n",
@@ -134,7 +134,7 @@ fn what_is_wrong_is_named_with_its_line() {
 }
 
 #[test]
-fn a_service_that_is_extended_is_written_out() {
+fn extends_is_resolved() {
     let base = "services: {base: {image: x, environment: {A: 1}, volumes: ['./data:/d']}}";
     let text =
         "services: {web: {extends: {file: sub/base.yml, service: base}, environment: [B=2]}}";
@@ -146,7 +146,7 @@ fn a_service_that_is_extended_is_written_out() {
 }
 
 #[test]
-fn devices_and_privileges_become_labels_as_swarm_has_no_words_for_them() {
+fn devices_and_privileges_become_labels() {
     let text = "
 services:
   zigbee:
@@ -181,7 +181,7 @@ services:
 }
 
 #[test]
-fn what_others_wait_for_to_end_is_a_job() {
+fn a_dependency_that_must_complete_becomes_a_job() {
     let text = "
 services:
   web: {image: x, depends_on: {setup: {condition: service_completed_successfully}}}

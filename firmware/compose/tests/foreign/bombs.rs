@@ -1,11 +1,11 @@
-//! Small files that ask for much: each is refused before it takes it.
+//! Expansion bombs must be rejected before they exhaust time or memory.
 
 use std::{fs, time::Duration};
 
 use crate::{deploy, worked};
 
-/// How many times as long as a [`large`] file one may take that has to be read before it shows what it is.
-/// The classic one, of aliases, takes a third of that file's time at most.
+/// Time limit, relative to a [`large`] file, for bombs that are detected only after parsing. The
+/// classic alias bomb gets a third of that file's time.
 const LONGER: u32 = 50;
 const MEMORY: u64 = 32 << 20;
 
@@ -17,7 +17,7 @@ fn peak() -> u64 {
     kilobytes << 10
 }
 
-/// How long a file of 150 kB takes that asks for no more than it says.
+/// The time to load a 150 kB file that does not expand.
 fn large() -> Duration {
     let values: String = (0..12_000).map(|number| format!("  a{number}: x\n")).collect();
     let text = format!("x-a:\n{values}services: {{web: {{image: x}}}}\n");
@@ -36,7 +36,7 @@ fn aliases() -> String {
     text + "services: {web: {image: x}}\n"
 }
 
-/// Many services that all begin as a large one.
+/// Many services that extend one large service.
 fn extended() -> String {
     let variables: String = (0..10_000).map(|number| format!("V{number}: '{number}', ")).collect();
     let services: String =
@@ -45,7 +45,7 @@ fn extended() -> String {
 }
 
 #[test]
-fn a_small_file_that_asks_for_much_is_refused_soon() {
+fn expansion_bombs_are_rejected_quickly() {
     let web = "services: {web: {image: x}}\n";
     let doubled: String = (1..60).map(|step| format!("A{step}=$A{0}$A{0}\n", step - 1)).collect();
     let long = "x".repeat(500_000);
@@ -107,7 +107,7 @@ fn a_small_file_that_asks_for_much_is_refused_soon() {
         assert!(grown < MEMORY, "{name} took {} MiB", grown >> 20);
         times.push((*name, took));
     }
-    // Last, as the memory that it takes would hide as much of the others'.
+    // Measured last, because its peak memory would mask that of the other cases.
     let large = large();
     for (name, took) in times {
         println!("{name}: {:.1} times", took.div_duration_f32(large));

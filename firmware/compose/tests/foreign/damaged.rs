@@ -1,10 +1,10 @@
-//! Files that people use, damaged at random.
+//! Mutation fuzzing of real-world Compose files.
 
 use std::{env, fs, path::Path, time::Duration};
 
 use crate::{deploy, worked};
 
-/// What damage consists of: what has a meaning in YAML, in variables, or in a Compose file.
+/// Tokens to insert: YAML, interpolation and Compose syntax.
 const PIECES: &[&str] = &[
     "\n",
     "\n  ",
@@ -68,10 +68,10 @@ const PIECES: &[&str] = &[
     "1e30G",
 ];
 
-/// How long one file may take on a processor, without any optimisation.
+/// CPU time limit per file in an unoptimized build.
 const TIME: Duration = Duration::from_secs(2);
 
-/// Numbers that are the same for the same seed.
+/// A seeded xorshift generator.
 struct Dice(u64);
 
 impl Dice {
@@ -103,9 +103,9 @@ fn damage(mut text: Vec<u8>, dice: &mut Dice) -> Vec<u8> {
     text
 }
 
-/// `BRAMBLE_COMPOSE_DAMAGED` says how many, `BRAMBLE_COMPOSE_SEED` where to begin.
+/// `BRAMBLE_COMPOSE_DAMAGED` sets the number of cases and `BRAMBLE_COMPOSE_SEED` the first seed.
 #[test]
-fn a_damaged_file_is_understood_or_refused() {
+fn a_mutated_file_is_parsed_or_rejected() {
     let number = |name: &str, default: u64| {
         env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
     };

@@ -1,5 +1,4 @@
-//! Compose files come from anywhere: whatever is in one is understood or refused, soon, and in little
-//! memory.
+//! Compose files are untrusted: any input must be parsed or rejected in bounded time and memory.
 
 #![expect(clippy::tests_outside_test_module, reason = "this whole program is tests")]
 
@@ -41,7 +40,7 @@ fn deploy(text: &[u8], others: &[(&str, &[u8])]) -> Result<usize, String> {
     stack.map(|stack| stack.services.len()).map_err(|error| error.to_string())
 }
 
-/// How long this thread has been on a processor: a busy machine makes that no longer.
+/// This thread's CPU time, which is independent of machine load.
 fn worked() -> Duration {
     let text = fs::read_to_string("/proc/thread-self/schedstat").expect("the kernel counts it");
     let time = text.split(' ').next().and_then(|time| time.parse().ok());

@@ -1,4 +1,4 @@
-//! What differs from Docker Compose.
+//! Differential tests against Docker Compose.
 
 use std::{
     env, fs, io,
@@ -19,7 +19,7 @@ impl Files for Disk {
     }
 }
 
-/// What Docker Compose makes of files; `None` if it refuses them.
+/// Docker Compose's model of the files; `None` if it rejects them.
 fn theirs(files: &[PathBuf]) -> Option<Value> {
     let program = env::var_os("BRAMBLE_DOCKER_COMPOSE")
         .expect("BRAMBLE_DOCKER_COMPOSE names the program: use `tests/run unit`");
@@ -30,7 +30,7 @@ fn theirs(files: &[PathBuf]) -> Option<Value> {
         .output()
         .expect("it can be started");
     output.status.success().then(|| {
-        // It writes what it prints so that it could be read again.
+        // Compose escapes `$` so that its output is valid input.
         let text = String::from_utf8_lossy(&output.stdout).replace("$$", "$");
         serde_json::from_str(&text).expect("it prints JSON")
     })
@@ -74,7 +74,7 @@ pub(crate) fn differences(place: &str, ours: &Value, theirs: &Value, found: &mut
     }
 }
 
-/// What differs; `None` if one of the two refuses the files.
+/// Returns the differences; `None` if Docker Compose rejects the files.
 fn compare(files: &[PathBuf]) -> Option<Vec<String>> {
     let name = files[0].file_name().unwrap_or_default().to_string_lossy().into_owned();
     match (ours(files), theirs(files)) {
@@ -89,11 +89,11 @@ fn compare(files: &[PathBuf]) -> Option<Vec<String>> {
     }
 }
 
-/// Services that are judged together, as long as nobody refuses one.
+/// Services per batch.
 const TOGETHER: usize = 8;
 
-/// What differs in files with the services of these seeds. To start the judge takes longer than to
-/// judge, so they share a file; when that is refused, each half has one.
+/// Compares the services generated from `seeds`. They share a file because the oracle's startup
+/// time dominates. A rejected batch is bisected.
 fn judge(folder: &Path, seeds: &[u64], found: &mut Vec<String>) {
     let write = |name: String, seeds: &[u64]| {
         let path = folder.join(name);
@@ -123,9 +123,9 @@ fn judge(folder: &Path, seeds: &[u64], found: &mut Vec<String>) {
     }
 }
 
-/// `BRAMBLE_COMPOSE_FILES` says how many, `BRAMBLE_COMPOSE_SEED` where to begin.
+/// `BRAMBLE_COMPOSE_FILES` sets the number of cases and `BRAMBLE_COMPOSE_SEED` the first seed.
 #[test]
-fn files_that_nobody_has_written_mean_what_docker_compose_says() {
+fn generated_files_match_docker_compose() {
     let number = |name: &str, default: u64| {
         env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
     };
@@ -148,7 +148,7 @@ pub(crate) fn people_use() -> Vec<PathBuf> {
 }
 
 #[test]
-fn files_that_people_use_mean_what_docker_compose_says() {
+fn real_world_files_match_docker_compose() {
     let files = people_use();
     assert!(files.len() >= 39, "{}", files.len());
     let found = files.into_iter().filter_map(|file| compare(&[file]));

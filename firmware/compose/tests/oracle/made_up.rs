@@ -1,8 +1,8 @@
-//! Compose files that nobody has written: keys and values as people mix them.
+//! Generates Compose files from realistic keys and values.
 
 use std::fmt::Write;
 
-/// What may stand at a service, each as YAML on one line.
+/// Service keys and candidate values, each as one line of YAML.
 const SERVICE: &[(&str, &[&str])] = &[
     ("annotations", &["{a: b}", "[a=b, c=d]"]),
     ("cap_add", &["[NET_ADMIN, ALL]", "[NET_ADMIN, NET_ADMIN]"]),
@@ -47,7 +47,8 @@ const SERVICE: &[(&str, &[&str])] = &[
             "{A: 1.50, B: '1.50'}",
             "{A: '${NONE:-x}', B: \"$$HOME\", C: '${NONE}'}",
             "{A: 0x1F, B: 010, C: 1e3, D: 1_000, E: yes, F: ~}",
-            // No dates: Docker makes `2026-12-22 00:00:00 +0000 UTC` of one, and nobody means that.
+            // No dates: Docker expands them to `2026-12-22 00:00:00 +0000 UTC`, which users never
+            // intend.
             "{A: 12:30, B: .5, C: +1, D: -0, E: 0o17}",
             "{A: ''}",
             "[]",
@@ -143,7 +144,7 @@ const SERVICE: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// What nobody may write.
+/// Invalid settings.
 const WRONG: &[&str] = &[
     "depends_on: [missing]",
     "networks: [none-such]",
@@ -153,14 +154,14 @@ const WRONG: &[&str] = &[
     "environment: 5",
 ];
 
-/// What may stand beside the services.
+/// Other top-level keys.
 const REST: &[(&str, &[&str])] = &[
     ("name", &["shop", "my_shop-2"]),
     ("version", &["'3'", "\"3.8\""]),
     ("x-notes", &["{a: [1, 2]}"]),
 ];
 
-/// Numbers that are the same for the same seed.
+/// A seeded xorshift generator.
 struct Dice(u64);
 
 impl Dice {

@@ -1,5 +1,5 @@
-//! A Compose file means here what Docker Compose says it means. `BRAMBLE_DOCKER_COMPOSE` names that
-//! program; `tests/run` fetches it.
+//! Tests with Docker Compose as the oracle. `BRAMBLE_DOCKER_COMPOSE` is its path; `tests/run`
+//! fetches it.
 
 #![expect(clippy::tests_outside_test_module, reason = "this whole program is tests")]
 

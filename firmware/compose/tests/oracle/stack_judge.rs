@@ -1,4 +1,4 @@
-//! What differs from `docker stack`, which reads fewer files than Docker Compose, and by its own code.
+//! Differential tests against `docker stack`, whose separate parser accepts fewer files.
 
 use std::{
     env, fs, io,
@@ -16,7 +16,7 @@ use crate::{
 
 const HOME: &str = "/home/who";
 
-/// What `docker stack deploy` would go by, as a Compose file; `None` if it refuses the file.
+/// The output of `docker stack config`; `None` if it rejects the file.
 fn theirs(file: &Path) -> Option<String> {
     let output = Command::new("docker")
         .args(["stack", "config", "--compose-file"])
@@ -29,7 +29,7 @@ fn theirs(file: &Path) -> Option<String> {
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// The files that a secret or a config is made from need not be there.
+/// Substitutes a placeholder for missing secret and config files.
 struct Anything;
 
 impl Files for Anything {
@@ -50,9 +50,9 @@ fn ours(file: &Path) -> Result<Value, String> {
     let words = |error: ComposeError| format!("{}: {}", error.place, error.reason);
     let mut model = load(&request, &Anything).map_err(words)?;
     for service in model.json["services"].as_object_mut().into_iter().flat_map(Map::values_mut) {
-        // The client takes it and leaves it out of what it writes.
+        // The Docker CLI accepts this key but omits it from its output.
         service.as_object_mut().map(|service| service.remove("oom_score_adj"));
-        // What is built has a name by then.
+        // Built images have a name by deployment time.
         if service["image"].is_null() {
             service["image"] = "built".into();
         }
@@ -65,7 +65,7 @@ fn ours(file: &Path) -> Result<Value, String> {
     }))
 }
 
-/// What we make of a file, and of what `docker` makes of it, is the same.
+/// Checks that a file and Docker's normalized form of it yield the same objects.
 fn compare(file: &Path, folder: &Path) -> Option<Vec<String>> {
     let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let written = folder.join(format!("docker-{name}"));
@@ -80,7 +80,7 @@ fn compare(file: &Path, folder: &Path) -> Option<Vec<String>> {
 }
 
 #[test]
-fn files_mean_what_docker_stack_says_if_it_takes_them() {
+fn accepted_files_match_docker_stack() {
     let folder = tempfile::tempdir().expect("a folder");
     let count = env::var("BRAMBLE_COMPOSE_FILES").ok().and_then(|text| text.parse().ok());
     let mut files: Vec<PathBuf> = people_use();
