@@ -1,4 +1,4 @@
-//! Where a board's API is, and the way there: a socket of this machine, or TLS to any board.
+//! API endpoints: a local Unix socket, or TLS to any node.
 
 use std::{
     fmt, io,
@@ -19,11 +19,11 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-/// Where it is unless the command line or the environment says otherwise.
+/// Used unless the command line or environment sets a host.
 const DEFAULT_SOCKET: &str = "/run/bramble/bramble.sock";
 /// Docker's port for TLS.
 const PORT: u16 = 2376;
-/// How long a board may take to answer at all.
+/// Connection timeout.
 const CONNECT: Duration = Duration::from_secs(10);
 
 /// A connection.
@@ -31,25 +31,25 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Where a board's API is reached.
+/// A node's API endpoint.
 #[derive(Debug, Clone)]
 pub(crate) enum Address {
-    /// At a socket of this machine.
+    /// A local Unix socket.
     Socket(PathBuf),
-    /// By TLS, with the certificate of an access.
+    /// TLS with a client certificate.
     Board {
         /// Its name or address.
         host: String,
         /// Its port.
         port: u16,
-        /// Whom to believe, and what to show.
+        /// The trusted CA and the client certificate.
         config: Arc<ClientConfig>,
     },
 }
 
 impl Address {
-    /// The place that `-H` or `DOCKER_HOST` names: `unix:///path`, `/path` or `[tcp://]host[:port]`; or the
-    /// usual one. `certificates` is the folder that `bramble cluster access add` wrote.
+    /// Parses `-H` or `DOCKER_HOST`: `unix:///path`, `/path` or `[tcp://]host[:port]`. Defaults to
+    /// the local socket. `certificates` is the directory written by `bramble cluster access add`.
     pub(crate) fn parse(host: Option<&str>, certificates: Option<&Path>) -> Result<Self> {
         let host = host.filter(|host| !host.is_empty()).unwrap_or(DEFAULT_SOCKET);
         let bare = (!host.contains('/')).then_some(host);
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sockets_and_boards_are_hosts() {
+    fn socket_and_tcp_hosts_are_parsed() {
         for host in ["unix:///run/x.sock", "/run/x.sock"] {
             let address = Address::parse(Some(host), None).expect("a socket");
             assert_eq!(address.to_string(), "unix:///run/x.sock");
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_port_of_a_board_is_dockers_unless_said() {
+    fn the_port_defaults_to_dockers() {
         let board = |host: &str, port| Some((host.to_owned(), port));
         assert_eq!(split("bramble.local"), board("bramble.local", 2376));
         assert_eq!(split("10.0.0.1:99"), board("10.0.0.1", 99));

@@ -1,4 +1,4 @@
-//! Requests to a board's API.
+//! The HTTP client for a node's API.
 
 mod early_response;
 pub(crate) mod frames;
@@ -28,16 +28,16 @@ use serde_json::Value;
 pub(crate) use self::outcome::read;
 use crate::{address::Address, disconnect};
 
-/// What a request carries.
+/// A request body.
 pub(crate) type Body = BoxBody<Bytes, std::io::Error>;
 
-/// A board's API.
+/// A client for a node's API.
 #[derive(Debug)]
 pub struct Client {
     address: Address,
 }
 
-/// The board refused a request, in its words.
+/// An error response from the node.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct Refused {
@@ -45,7 +45,7 @@ pub(crate) struct Refused {
     pub(crate) status: StatusCode,
     /// Why, and what to do.
     pub(crate) message: String,
-    /// Whether what was asked for may happen all the same.
+    /// Whether the request may still take effect.
     is_uncertain: bool,
 }
 
@@ -54,17 +54,17 @@ pub(crate) fn is_not_found(error: &anyhow::Error) -> bool {
     error.downcast_ref::<Refused>().is_some_and(|it| it.status == StatusCode::NOT_FOUND)
 }
 
-/// Parameters behind the `?` of a path.
+/// A URL query string.
 #[derive(Debug, Default)]
 pub struct Query(String);
 
 impl Query {
-    /// None yet.
+    /// Creates an empty query.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// One more.
+    /// Adds a parameter.
     pub(crate) fn with(mut self, key: &str, value: impl AsRef<str>) -> Self {
         let separator = if self.0.is_empty() { '?' } else { '&' };
         self.0.push(separator);
@@ -74,7 +74,7 @@ impl Query {
         self
     }
 
-    /// One more, if the claim holds.
+    /// Adds `key=1` if `is_set`.
     pub(crate) fn with_flag(self, key: &str, is_set: bool) -> Self {
         if is_set { self.with(key, "1") } else { self }
     }
@@ -105,7 +105,7 @@ pub(crate) fn json_body(value: &impl Serialize) -> Result<Body> {
     Ok(full(serde_json::to_vec(value)?))
 }
 
-/// What a change carries.
+/// The body of a write request.
 fn carried(method: &Method, value: &Value) -> Result<Body> {
     if *method == Method::DELETE { Ok(no_body()) } else { json_body(value) }
 }
@@ -144,12 +144,12 @@ pub(crate) async fn next_chunk(body: &mut Incoming) -> Result<Option<Bytes>> {
 }
 
 impl Client {
-    /// The API at `unix:///path` or `/path`, or at the usual place.
+    /// Creates a client for `unix:///path`, `/path` or the default socket.
     pub fn new(host: Option<&str>) -> Result<Self> {
         Self::with_certificates(host, None)
     }
 
-    /// The same, or at `tcp://host:port`, which an access in a folder opens.
+    /// Also accepts `tcp://host:port`, using the credentials in `folder`.
     pub(crate) fn with_certificates(host: Option<&str>, folder: Option<&Path>) -> Result<Self> {
         Ok(Self { address: Address::parse(host, folder)? })
     }
@@ -195,7 +195,7 @@ impl Client {
         self.change(Method::DELETE, path, query, &Value::Null).await.map(drop)
     }
 
-    /// Asks for a change. If the managers were lost before they answered, finds out what became of it.
+    /// Sends a write request, and determines its outcome if quorum was lost before the response.
     async fn change(
         &self,
         method: Method,
@@ -224,7 +224,7 @@ impl Client {
         serde_json::from_slice(text).context("invalid response from the node")
     }
 
-    /// Sends a request; an answer that is an error becomes one.
+    /// Sends a request and converts an error status to `Err`.
     pub(crate) async fn send(
         &self,
         method: Method,

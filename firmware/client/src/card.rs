@@ -1,15 +1,14 @@
-//! The card that a board boots from, as another machine holds it: an image, or the medium itself.
+//! Tools for a node's SD card or disk image, run from another computer.
 //!
 //! # Terms
-//! - **medium**: an image file or a block device with the card's partition table.
+//! - **medium**: an image file or a block device with the appliance's partition table.
 //! - **settings**: the text of `bramble.toml` on the medium's first partition.
 //!
 //! # Invariants
-//! - Editing settings changes that file alone, in place: its own sectors, its length, and, when it
-//!   grows, the clusters it takes.
-//! - Nothing on a medium is believed: every number is checked before it is used, every walk has an
-//!   end.
-//! - A disk that anything uses is never written to.
+//! - Editing settings changes only that file, in place: its sectors, its length and any newly
+//!   allocated clusters.
+//! - A medium is untrusted: every number is validated and every traversal is bounded.
+//! - A disk in use is never written to.
 
 pub(crate) mod checksum;
 pub(crate) mod disk;

@@ -1,4 +1,4 @@
-//! What people type: Docker's nouns and verbs, one file a noun. Every verb is a request or two.
+//! Docker-style commands, one module per resource. Each command makes a request or two.
 
 mod board;
 #[cfg(target_os = "linux")]
@@ -178,13 +178,13 @@ pub enum Command {
     Version(InspectFormat),
 }
 
-/// Does what the command line says.
+/// Runs a command.
 ///
 /// # Errors
-/// In the words of the person at the keyboard.
+/// Returns a user-facing error if the command fails.
 pub fn run(command: Command, connection: &Connection) -> Result<()> {
     let command = match command {
-        // These talk to no board.
+        // These commands need no connection.
         Command::Card(verb) => return verb.run(),
         Command::Flash(verb) => return verb.run(),
         command => command,

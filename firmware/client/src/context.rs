@@ -1,4 +1,4 @@
-//! The contexts of Docker's client: a board and an access to it, under a name.
+//! Docker CLI contexts: named endpoints with credentials.
 
 use std::{
     fs,
@@ -8,17 +8,17 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use serde_json::Value;
 
-/// What a context says.
+/// A context's connection settings.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct DockerContext {
-    /// The board.
+    /// The node's endpoint.
     pub(crate) host: String,
-    /// The folder of its certificates.
+    /// The certificate directory.
     pub(crate) certificates: PathBuf,
 }
 
-/// Finds the context with a name; without one the context in use, if that leads to a board by TLS. `folder`
-/// is Docker's own, `~/.docker`.
+/// Finds the named context, or else the current one if it uses TLS. `folder` is Docker's
+/// configuration directory, `~/.docker`.
 pub(crate) fn find(folder: &Path, name: Option<&str>) -> Result<Option<DockerContext>> {
     let settings = read(&folder.join("config.json")).unwrap_or_default();
     let in_use = settings["currentContext"].as_str();

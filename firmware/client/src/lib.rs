@@ -1,18 +1,17 @@
-//! The command line: a client of a board's API like any other, and what prepares cards.
+//! The CLI: an ordinary client of a node's API, plus the SD card tools.
 //!
-//! This crate owns what people type and read. Everything about a cluster is a request to a board;
-//! nothing here knows more than the API tells, so what the `docker` client does and what this does
-//! cannot drift apart.
+//! This crate owns argument parsing and output. All cluster information comes from the API, so its
+//! behaviour cannot diverge from that of the `docker` client.
 //!
 //! # Terms
-//! - **address**: where a board's API is reached (`address`, the one place that knows how).
-//! - **command**: a noun and a verb, one file a noun (`command`).
-//! - **card**: what a board boots from, as another machine holds it (`card`).
+//! - **address**: a node's API endpoint; only `address` opens connections.
+//! - **command**: a resource and a verb, one module per resource (`command`).
+//! - **card**: a node's SD card or disk image, accessed from another computer (`card`).
 //!
 //! # Invariants
-//! - No board carries this crate: a card's firmware has no command line.
-//! - It compiles for macOS and Windows as well, without `card` and what else stands behind
-//!   `target_os = "linux"`.
+//! - Appliance firmware has no CLI and does not include this crate.
+//! - It also compiles for macOS and Windows, without `card` and other code gated on `target_os =
+//!   "linux"`.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! An answer that has no end, or comes bit by bit: a line of JSON at a time.
+//! Streaming responses in JSON Lines format.
 
 use anyhow::{Context, Result, bail};
 use bytes::BytesMut;
@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::next_chunk;
 
-/// The lines of an answer.
+/// The lines of a response.
 #[derive(Debug)]
 pub(crate) struct Lines {
     body: Incoming,
@@ -16,12 +16,12 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    /// Reads an answer whose lines have at most so many bytes.
+    /// Reads a response with lines of at most `longest` bytes.
     pub(crate) fn of(body: Incoming, longest: usize) -> Self {
         Self { body, unread: BytesMut::new(), longest }
     }
 
-    /// The next line; `None` at the answer's end.
+    /// The next line; `None` at the end of the response.
     pub(crate) async fn next<L: DeserializeOwned>(&mut self) -> Result<Option<L>> {
         let mut searched = 0;
         loop {

@@ -5,7 +5,7 @@ use tokio::{
     net::UnixListener,
 };
 
-/// Answers each request as the next line of a script says, and returns what was asked.
+/// Serves the scripted responses in order and returns the requests.
 pub(crate) async fn answer(listener: UnixListener, script: &[(&str, &str)]) -> Vec<String> {
     let mut asked = Vec::new();
     for (head, body) in script {

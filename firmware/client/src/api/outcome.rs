@@ -1,4 +1,4 @@
-//! What became of a change whose answer was lost with the managers: the object that it is about tells.
+//! Determines the outcome of a write interrupted by quorum loss by inspecting its object.
 
 use std::time::Duration;
 
@@ -10,26 +10,26 @@ use tokio::time::{Instant, sleep};
 
 use super::{Client, Query, Refused, carried, escape, is_not_found};
 
-/// How long the managers may take to come back.
+/// How long to wait for quorum.
 const MANAGERS_WITHIN: Duration = Duration::from_secs(60);
-/// Between two looks whether they are.
+/// Poll interval.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
-/// What has the cluster's objects, and makes them at `/create`.
+/// Cluster resources with a `/create` endpoint.
 const OBJECTS: [&str; 5] = ["/services/", "/secrets/", "/configs/", "/networks/", "/nodes/"];
 
 /// How the object shows whether a change was made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Sign {
-    /// It is there.
+    /// The object exists.
     There,
-    /// It is there no more.
+    /// The object no longer exists.
     Gone,
     /// It has a later version than this one.
     Later(u64),
 }
 
-/// Where to look, and for what; `None` if no object tells.
+/// The path to inspect and the expected result; `None` if the outcome is not observable.
 fn sign(method: &Method, path: &str, query: &Query, body: &Value) -> Option<(String, Sign)> {
     let objects = OBJECTS.iter().find(|objects| path.starts_with(**objects));
     if *method == Method::DELETE {
@@ -45,8 +45,8 @@ fn sign(method: &Method, path: &str, query: &Query, body: &Value) -> Option<(Str
 }
 
 impl Client {
-    /// Waits for the managers, looks whether they have made the change, and asks for it once more if not.
-    /// Without a way to tell, the error is the answer.
+    /// Waits for quorum and retries the write once if it was not applied. Returns the original
+    /// error if the outcome is not observable.
     pub(super) async fn follow_up(
         &self,
         lost: Error,
@@ -61,7 +61,7 @@ impl Client {
              applied"
         );
         let started = Instant::now();
-        // A list is refused as long as nobody leads.
+        // Listing fails while there is no leader.
         while let Err(error) = self.get::<Value>("/nodes", &Query::new()).await {
             if started.elapsed() >= MANAGERS_WITHIN {
                 return Err(error.context(lost));
@@ -84,7 +84,7 @@ impl Client {
             let carried = carried(&method, body)?;
             return self.call(method, path, query, carried).await;
         }
-        // What was created is named in it as in the answer that was lost.
+        // The object has the same ID field as the lost response.
         Ok(found.filter(|_| sign == Sign::There).unwrap_or_default())
     }
 }
@@ -94,7 +94,7 @@ pub(super) fn is_uncertain(error: &Error) -> bool {
     error.downcast_ref::<Refused>().is_some_and(|refused| refused.is_uncertain)
 }
 
-/// An answer as what is expected of it.
+/// Deserializes a response.
 pub(crate) fn read<T: serde::de::DeserializeOwned>(answer: &Value) -> Result<T> {
     // From bytes, as all other answers: a second reader for each type would be in the binary, too.
     serde_json::from_slice(answer.to_string().as_bytes()).context("invalid response from the node")
@@ -126,13 +126,13 @@ mod tests {
             sign(&delete, "/nodes/a", &nothing, &Value::Null),
             found("/nodes/a", Sign::Gone)
         );
-        // What was answered once cannot be read again.
+        // A one-time response cannot be recovered.
         assert_eq!(sign(&post, "/bramble/accesses", &nothing, &web), None);
         assert_eq!(sign(&delete, "/images/a", &nothing, &Value::Null), None);
     }
 
     #[tokio::test]
-    async fn a_change_whose_answer_was_lost_is_looked_for_and_made_once() -> Result<()> {
+    async fn a_write_with_a_lost_response_is_applied_once() -> Result<()> {
         let folder = tempfile::tempdir()?;
         let socket = folder.path().join("socket");
         let lost = ("503 Unavailable\r\nBramble-Uncertain: true", "{\"message\":\"no leader\"}");

@@ -1,4 +1,4 @@
-//! SHA-256 sums, and the `FILE.sha256` that lies beside an image.
+//! SHA-256 checksums and an image's `FILE.sha256`.
 
 use std::{
     fs::{self},
@@ -10,22 +10,22 @@ use ring::digest::{Context, SHA256};
 
 use super::image::read_chunks;
 
-/// An image is not the one that its checksum was made of.
+/// A checksum could not be verified or written.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChecksumError {
     /// A file cannot be read or written.
     #[error("cannot use {path}")]
     File {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
     /// The checksum's file holds something else.
     #[error("{path} contains no SHA-256 checksum")]
     NoSum {
-        /// Which.
+        /// The checksum file.
         path: PathBuf,
     },
     /// The sums differ.
@@ -36,9 +36,9 @@ pub(crate) enum ChecksumError {
     Differs {
         /// The image.
         path: PathBuf,
-        /// What it is.
+        /// The computed checksum.
         found: String,
-        /// What it should be.
+        /// The recorded checksum.
         expected: String,
     },
 }
@@ -50,7 +50,7 @@ pub(crate) fn beside(image: &Path) -> PathBuf {
     name.into()
 }
 
-/// The sum that lies beside the image, if one does.
+/// Reads the image's checksum file, if it exists.
 pub(crate) fn expected(image: &Path) -> Result<Option<String>, ChecksumError> {
     let path = beside(image);
     let text = match fs::read_to_string(&path) {
@@ -65,7 +65,7 @@ pub(crate) fn expected(image: &Path) -> Result<Option<String>, ChecksumError> {
     }
 }
 
-/// Checks the image against the sum beside it; says whether there is one.
+/// Verifies the image against its checksum file. Returns whether that file exists.
 pub(crate) fn verify(image: &Path, tell: impl FnMut(u64)) -> Result<bool, ChecksumError> {
     let Some(expected) = expected(image)? else { return Ok(false) };
     let found = sum_of(image, tell)?;
@@ -83,7 +83,7 @@ pub(crate) fn renew(image: &Path) -> Result<(), ChecksumError> {
     fs::write(&path, line).map_err(|source| ChecksumError::File { path, source })
 }
 
-/// The sum of a file as hexadecimal digits. `tell` hears of every piece that was read.
+/// Returns a file's checksum in hex. Calls `tell` with the size of each chunk.
 fn sum_of(path: &Path, mut tell: impl FnMut(u64)) -> Result<String, ChecksumError> {
     let mut context = Context::new(&SHA256);
     let read = read_chunks(path, |chunk| {

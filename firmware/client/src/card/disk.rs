@@ -1,4 +1,4 @@
-//! The disks of this machine, and what speaks against writing to one.
+//! Local disks and the safety checks before writing to one.
 
 use std::{
     collections::BTreeSet,
@@ -7,17 +7,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Layers of mappings (LVM upon LUKS upon RAID ...) that are looked through.
+/// Maximum depth of stacked devices, such as LVM on LUKS on RAID.
 const LAYERS_MAX: usize = 8;
 /// Bytes of what sysfs calls a sector, whatever the disk's own are.
 const SECTOR: u64 = 512;
 
-/// The disks of a machine, as the kernel tells of them.
+/// The local disks as reported by the kernel.
 #[derive(Debug)]
 pub(crate) struct Disks {
     /// `/sys`
     sys: PathBuf,
-    /// What is mounted: the device's number (`8:1`), its name, and where.
+    /// Each mount's device number (`8:1`), source and mount point.
     mounts: Vec<Mount>,
     /// The devices with swap in use.
     swaps: Vec<PathBuf>,
@@ -35,7 +35,7 @@ struct Mount {
 pub(crate) struct Disk {
     /// Its name: `sda`, `mmcblk0`.
     pub(crate) name: String,
-    /// What its maker calls it.
+    /// The vendor's model name.
     pub(crate) model: String,
     /// Bytes.
     pub(crate) size: u64,
@@ -43,34 +43,34 @@ pub(crate) struct Disk {
     pub(crate) is_removable: bool,
     /// Whether it is write-protected.
     pub(crate) is_read_only: bool,
-    /// What uses it.
+    /// Descriptions of its current uses.
     pub(crate) uses: BTreeSet<String>,
 }
 
 /// A device must not be written to.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RefusedError {
-    /// It cannot be looked at.
+    /// The device cannot be inspected.
     #[error("cannot access {path}")]
     Look {
-        /// Which.
+        /// The device.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// It is no disk.
+    /// The path is not a block device.
     #[error(
         "{path} is not a block device: specify a disk such as /dev/sdX; `bramble flash` lists them"
     )]
     NoDevice {
-        /// Which.
+        /// The path.
         path: PathBuf,
     },
-    /// It is a part of a disk.
+    /// The device is a partition.
     #[error("{path} is a partition: specify the whole disk, /dev/{disk}")]
     Partition {
-        /// Which.
+        /// The partition.
         path: PathBuf,
         /// The disk it is on.
         disk: String,
@@ -78,21 +78,21 @@ pub(crate) enum RefusedError {
     /// It is in use.
     #[error("{path} is in use and was not modified: {uses}")]
     InUse {
-        /// Which.
+        /// The device.
         path: PathBuf,
-        /// By what.
+        /// Its current uses.
         uses: String,
     },
     /// It is write-protected.
     #[error("{path} is write-protected: check the lock switch on the SD card or its adapter")]
     ReadOnly {
-        /// Which.
+        /// The device.
         path: PathBuf,
     },
 }
 
 impl Disks {
-    /// Looks at this machine.
+    /// Reads the mount and swap tables.
     pub(crate) fn look() -> Result<Self, RefusedError> {
         let read = |path: &str| {
             let failed = |source| RefusedError::Look { path: path.into(), source };
@@ -167,7 +167,7 @@ impl Disks {
         }
     }
 
-    /// What uses a disk or a partition, by itself or through what is built upon it.
+    /// Lists the uses of a disk or partition, including those of devices stacked on it.
     fn uses(&self, place: &Path, layers: usize) -> BTreeSet<String> {
         let name = file_name(place);
         let device = fs::read_to_string(place.join("dev")).unwrap_or_default();
@@ -204,7 +204,7 @@ impl Disks {
     }
 }
 
-/// The mounts that `/proc/self/mountinfo` tells of.
+/// Parses `/proc/self/mountinfo`.
 fn mounts(text: &str) -> Vec<Mount> {
     let mount = |line: &str| {
         let (before, after) = line.split_once(" - ")?;

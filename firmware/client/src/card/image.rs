@@ -1,4 +1,4 @@
-//! Images as they are kept: raw, or compressed with zstd.
+//! Raw and zstd-compressed disk images.
 
 use std::{
     fmt,
@@ -24,16 +24,16 @@ pub(crate) enum ImageError {
     /// It cannot be read.
     #[error("cannot read {path}")]
     Read {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// It is something else.
+    /// The file is not a disk image.
     #[error("{path} is not a disk image: {reason}")]
     NoImage {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
         /// What is missing.
         reason: &'static str,
@@ -41,9 +41,9 @@ pub(crate) enum ImageError {
     /// A copy of it cannot be written.
     #[error("cannot write {path}")]
     Write {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -66,7 +66,7 @@ impl fmt::Debug for Image {
 }
 
 impl Image {
-    /// Opens an image and looks whether it is one.
+    /// Opens and validates an image.
     pub(crate) fn open(path: &Path) -> Result<Self, ImageError> {
         let failed = |source| ImageError::Read { path: path.to_owned(), source };
         let mut file = File::open(path).map_err(failed)?;
@@ -98,7 +98,7 @@ impl Image {
         Ok(Self { path: path.to_owned(), reader, file, file_length, length })
     }
 
-    /// Bytes of the card, if they are known before all is read.
+    /// The uncompressed size, if known in advance.
     pub(crate) fn length(&self) -> Option<u64> {
         self.length
     }
@@ -113,7 +113,7 @@ impl Image {
         (&self.file).stream_position().unwrap_or(0)
     }
 
-    /// Fills `piece` with what comes next; fewer bytes only at the end.
+    /// Fills `piece`; a short read means end of file.
     pub(crate) fn read(&mut self, piece: &mut [u8]) -> Result<usize, ImageError> {
         let mut filled = 0;
         while filled < piece.len() {
@@ -127,8 +127,7 @@ impl Image {
         Ok(filled)
     }
 
-    /// Writes the image, decoded, to a new file with holes in place of zeros. `tell` hears how many
-    /// bytes of the image's file were read.
+    /// Decompresses the image to a new sparse file. Reports input bytes read to `tell`.
     pub(crate) fn copy_to(
         mut self,
         out: &Path,
@@ -195,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compressed_image_may_remember_as_much_as_image_builders_do_and_no_more() {
+    fn the_zstd_window_is_limited_to_the_image_builders() {
         let log = u8::try_from(IMAGE_WINDOW_LOG).expect("a small number");
         let file = frame(log);
         let mut sector = vec![0; 1024];

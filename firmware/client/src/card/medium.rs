@@ -1,4 +1,4 @@
-//! Where on an image or a device the settings are.
+//! Locates the settings on an image or device.
 
 use std::{
     fs::OpenOptions,
@@ -23,31 +23,31 @@ pub(crate) enum MediumError {
     /// It cannot be opened.
     #[error("cannot open {path}")]
     Open {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
     /// Something uses the device.
     #[error("{path} is in use: unmount its partitions first")]
     InUse {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
     },
     /// It cannot be read.
     #[error("cannot read {path}")]
     Read {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// It is no card.
+    /// It is not a Bramble SD card or disk image.
     #[error("{path} is not a Bramble SD card or disk image: {reason}")]
     NoCard {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
         /// What is missing.
         reason: &'static str,
@@ -55,15 +55,15 @@ pub(crate) enum MediumError {
     /// Its first partition cannot be used.
     #[error("{path} cannot be used")]
     Volume {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: Fat32Error,
     },
 }
 
-/// An image, or a device that nobody else uses as long as this lives.
+/// An image, or a device held exclusively until drop.
 #[derive(Debug)]
 pub(crate) struct Medium {
     path: PathBuf,
@@ -100,14 +100,14 @@ impl Medium {
         content.map_err(|source| MediumError::Volume { path: self.path.clone(), source })
     }
 
-    /// Writes the settings' file anew; nothing else changes.
+    /// Rewrites only the settings file.
     pub(crate) fn write_settings(&mut self, text: &[u8]) -> Result<(), MediumError> {
         let mut volume = self.volume()?;
         let written = volume.find(SETTINGS_FILE).and_then(|entry| volume.replace(&entry, text));
         written.map_err(|source| MediumError::Volume { path: self.path.clone(), source })
     }
 
-    /// What was opened.
+    /// The path of the image or device.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }

@@ -14,7 +14,7 @@ pub(crate) enum EditError {
     /// The file is not TOML.
     #[error("bramble.toml, {0}; fix the file, or use --reset to recreate it")]
     Syntax(SyntaxError),
-    /// The file is written in a way that this editor does not master.
+    /// The editor does not support the file's formatting.
     #[error(
         "cannot edit [{section}] {key} in bramble.toml because of its formatting: edit the file \
          manually"
@@ -27,7 +27,7 @@ pub(crate) enum EditError {
     },
 }
 
-/// The text of a `bramble.toml`, always sound TOML.
+/// The text of a `bramble.toml`, always valid TOML.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Settings {
     text: String,
@@ -41,7 +41,7 @@ impl Settings {
         Ok(Self { text, table })
     }
 
-    /// The text, with a line's end at its end.
+    /// The text, with a trailing newline.
     pub(crate) fn text(&self) -> &str {
         &self.text
     }
@@ -51,13 +51,12 @@ impl Settings {
         &self.table
     }
 
-    /// What is set, if it is.
+    /// Returns a setting's value.
     pub(crate) fn get(&self, section: &str, key: &str) -> Option<&Value> {
         self.table.get(section)?.get(key)
     }
 
-    /// Sets a setting: in place of what it was, or of its commented example, or below its section's
-    /// heading.
+    /// Replaces a setting or its commented example, or inserts it below its section header.
     pub(crate) fn set(&mut self, section: &str, key: &str, value: Value) -> Result<(), EditError> {
         let written = convert(&value).to_string();
         let text = match self.span(section, key) {
@@ -86,7 +85,7 @@ impl Settings {
         self.take(text, table, section, key)
     }
 
-    /// Takes the new text, if it says exactly what it should.
+    /// Accepts the new text only if it parses to `table`.
     fn take(
         &mut self,
         text: String,

@@ -1,4 +1,4 @@
-//! Signatures of images: the `FILE.minisig` that lies beside one, as minisign makes it too.
+//! Minisign-compatible image signatures (`FILE.minisig`).
 
 use std::{
     fs::{self},
@@ -19,9 +19,9 @@ pub(crate) enum SignatureError {
     /// A file cannot be read.
     #[error("cannot read {path}")]
     Read {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -34,21 +34,21 @@ pub(crate) enum SignatureError {
         /// Where it should be.
         path: PathBuf,
     },
-    /// A file is no key.
+    /// The file is not a public key.
     #[error("{path} is not a minisign public key")]
     Key {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: minisign_verify::Error,
     },
-    /// A file is no signature.
+    /// The file is not a signature.
     #[error("{path} is not a minisign signature")]
     Signature {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: minisign_verify::Error,
     },
@@ -73,8 +73,7 @@ pub(crate) fn beside(image: &Path) -> PathBuf {
     name.into()
 }
 
-/// Checks the signature beside the image, and returns the file of the key that made it. `tell` hears
-/// of every piece that was read.
+/// Verifies the image's signature and returns the matching key file. Calls `tell` for each chunk.
 pub(crate) fn verify(
     image: &Path,
     trusted: &[PathBuf],
@@ -91,7 +90,7 @@ pub(crate) fn verify(
     }
     let invalid = |source| SignatureError::Signature { path: path.clone(), source };
     let signature = Signature::decode(&text(&path)?).map_err(invalid)?;
-    // A signature names its key; those of others need not see the image.
+    // A signature identifies its key, so other keys need not hash the image.
     let mut verifiers = Vec::new();
     for (key, path) in keys.iter().zip(trusted) {
         match key.verify_stream(&signature) {
@@ -134,7 +133,7 @@ mod tests {
     use super::*;
     use crate::card::image::PIECE;
 
-    /// A folder with an image, two public keys `a` and `b`, and the signature by `a`.
+    /// A directory with an image, public keys `a` and `b`, and a signature by `a`.
     fn signed() -> tempfile::TempDir {
         let folder = tempfile::tempdir().expect("a folder");
         let image = vec![7; (PIECE * 2) + 5];

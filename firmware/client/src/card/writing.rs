@@ -15,9 +15,9 @@ use super::{
     image::{Image, ImageError, PIECE},
 };
 
-/// Bytes after which the disk must have what it was given, so that the progress is true.
+/// Bytes between flushes, which keep the progress display accurate.
 const FLUSH_EVERY: u64 = 16 << 20;
-/// What reads past the cache must be aligned to.
+/// Buffer alignment for `O_DIRECT`.
 const ALIGNMENT: usize = 4_096;
 
 /// The disk does not hold the image.
@@ -29,48 +29,48 @@ pub(crate) enum WriteError {
     /// The disk cannot be opened.
     #[error("cannot open {path}")]
     Open {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
     /// The disk is too small.
     #[error("{path} is too small: it has {size} bytes, the image needs {needed}")]
     TooSmall {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
         /// Bytes that it has.
         size: u64,
         /// Bytes that it would need, as far as is known.
         needed: u64,
     },
-    /// The disk took no more.
+    /// A write failed.
     #[error("failed to write {path} at byte {at}; the image is incomplete")]
     Write {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Where.
+        /// The byte offset.
         at: u64,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
     /// It cannot be read back.
     #[error("failed to read back {path} at byte {at}; the SD card is worn out or was removed")]
     ReadBack {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Where.
+        /// The byte offset.
         at: u64,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
     /// What is read is not what was written.
     #[error("verification of {path} failed: the SD card is worn out or counterfeit")]
     Differs {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
     },
 }
@@ -78,9 +78,9 @@ pub(crate) enum WriteError {
 /// How far the work has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// So many bytes of the image's file are on the disk.
+    /// Bytes of the image file written so far.
     Written(u64),
-    /// So many bytes of so many were read back and are right.
+    /// Bytes read back so far, and the total.
     ReadBack(u64, u64),
 }
 
@@ -98,7 +98,7 @@ pub(crate) fn write(
     if let Some(needed) = image.length().filter(|needed| *needed > disk.size) {
         return Err(too_small(needed));
     }
-    // Exclusively: the kernel refuses if it was mounted since we looked, and others while we write.
+    // `O_EXCL` fails if the disk was mounted since the check, and blocks mounts during the write.
     let mut device = open(path, OpenOptions::new().write(true), OFlag::O_EXCL)?;
     let mut sum = Context::new(&SHA256);
     let mut piece = vec![0; PIECE];
@@ -128,7 +128,7 @@ pub(crate) fn write(
     }
 }
 
-/// The sum of the first `length` bytes of the disk, read past the cache.
+/// The checksum of the disk's first `length` bytes, bypassing the page cache.
 fn read_back(
     path: &Path,
     written: &File,
@@ -136,14 +136,14 @@ fn read_back(
     tell: &mut impl FnMut(Step),
 ) -> Result<Digest, WriteError> {
     let failed = |at| move |source| WriteError::ReadBack { path: path.to_owned(), at, source };
-    // What the cache still holds says nothing of the disk.
+    // Verification must read the disk, not the page cache.
     posix_fadvise(written, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)
         .map_err(|error| failed(0)(error.into()))?;
     let mut options = OpenOptions::new();
     options.read(true);
     let mut device = match open(path, &mut options, OFlag::O_DIRECT) {
         Ok(device) => device,
-        // Some devices cannot be read past the cache, which was emptied.
+        // Some devices lack `O_DIRECT`; the cache was dropped above.
         Err(_) => open(path, &mut options, OFlag::empty())?,
     };
     let mut memory = vec![0; PIECE + ALIGNMENT];

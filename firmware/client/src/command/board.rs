@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_board_is_shown_with_its_problems_and_phases() -> Result<()> {
+    fn a_node_is_shown_with_warnings_and_boot_phases() -> Result<()> {
         let board = json!({
             "hostname": "pi-1", "node": "n", "address": "", "is_member": true, "profile": "rpi4",
             "problems": ["there is no network cable"],

@@ -199,7 +199,7 @@ impl Place {
     }
 }
 
-/// What a board would complain of.
+/// The configuration errors that a node would report.
 fn problems(settings: &Settings) -> Vec<String> {
     let (config, mut problems) = Config::read_lenient(settings.text());
     // Lines move when others are added above them.

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::api::{Client, Query, escape};
 
-/// Bytes that are read at most: more than any may have.
+/// The read limit, larger than any valid secret or config.
 const CONTENT_BYTES: u64 = 2 * 1_024 * 1_024;
 
 /// Secrets and configs: what containers get as files.

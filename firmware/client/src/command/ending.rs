@@ -1,31 +1,31 @@
-//! How a program ends that has more to say by its exit code than whether it failed.
+//! Exit statuses beyond success and failure.
 
 use std::process::ExitCode;
 
 use anyhow::{Error, Result};
 
-/// The end of a program with an exit code of its own.
+/// An exit with a specific status.
 #[derive(Debug, thiserror::Error)]
 #[error("exit status {code}")]
 pub(super) struct Ending {
     code: u8,
-    /// What went wrong; without it all was said.
+    /// The error to print, if any.
     reason: Option<Error>,
 }
 
 impl Ending {
-    /// Nothing went wrong.
+    /// Exits without a message.
     pub(super) fn silent(code: u8) -> Self {
         Self { code, reason: None }
     }
 
-    /// Something did.
+    /// Exits with an error message.
     pub(super) fn failed(code: u8, reason: Error) -> Self {
         Self { code, reason: Some(reason) }
     }
 }
 
-/// How `main` ends. Says what went wrong, once, as a chain.
+/// Prints the error chain once and returns the exit status for `main`.
 pub fn exit_code(result: Result<()>) -> ExitCode {
     let Err(error) = result else { return ExitCode::SUCCESS };
     let (code, reason) = match error.downcast::<Ending>() {

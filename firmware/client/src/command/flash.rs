@@ -98,8 +98,8 @@ impl Flash {
     }
 }
 
-/// Whether the image is signed by a key that is trusted; `false` if none is given. Says which, or how
-/// a signature that is there is checked.
+/// Verifies the signature and prints the matching key. Without trusted keys, returns `false` and
+/// explains how to verify an existing signature.
 pub(super) fn check_signature(file: &Path, trusted: &[PathBuf], is_quiet: bool) -> Result<bool> {
     if trusted.is_empty() {
         let beside = signature::beside(file);
@@ -119,7 +119,7 @@ pub(super) fn check_signature(file: &Path, trusted: &[PathBuf], is_quiet: bool) 
     Ok(true)
 }
 
-/// What is asked before a disk is overwritten.
+/// The confirmation prompt before overwriting a disk.
 fn question(device: &Path, disk: &Disk) -> String {
     let model = if disk.model.is_empty() { "unknown model" } else { &disk.model };
     let (device, size) = (device.display(), decimal_size(disk.size));

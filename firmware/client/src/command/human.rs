@@ -1,4 +1,4 @@
-//! Times and sizes as people read them, in Docker's words.
+//! Human-readable durations and sizes in Docker's format.
 
 use std::time::Duration;
 

@@ -192,8 +192,7 @@ async fn list(client: &Client, node: Option<&str>, format: &ListFormat) -> Resul
     print(&disks)
 }
 
-/// What images take on each board that holds some. What several of them share is there once, so this is
-/// less than the sum.
+/// Image disk usage per node. Shared layers count once, so it is less than the sum of the sizes.
 async fn disks(client: &Client, images: &[ImageSummary]) -> Result<String> {
     let holders: BTreeSet<&String> = images.iter().flat_map(|image| &image.holders).collect();
     // A machine in no cluster has no nodes.
@@ -234,7 +233,7 @@ async fn load(client: &Client, file: &Path, is_quiet: bool) -> Result<Vec<String
     report(&collect(response).await?)
 }
 
-/// An OCI layout folder as the archive that the board takes, written while it is read.
+/// Streams an OCI layout directory as an archive.
 #[cfg(target_os = "linux")]
 fn layout_archive(folder: &Path) -> Result<DuplexStream> {
     if !folder.join("index.json").exists() {
@@ -245,7 +244,7 @@ fn layout_archive(folder: &Path) -> Result<DuplexStream> {
     bramble_threads::spawn_blocking(move || {
         let writer = tokio_util::io::SyncIoBridge::new(writer);
         if let Err(error) = bramble_images::archive_folder(&folder, writer) {
-            // The board sees a short archive and refuses it; here is why it is short.
+            // The node only sees a truncated archive, so print the cause here.
             eprintln!("bramble: cannot read {}: {error}", folder.display());
         }
     });
@@ -260,7 +259,7 @@ fn layout_archive(folder: &Path) -> Result<DuplexStream> {
     )
 }
 
-/// What Docker's stream of messages says; an error among them is one.
+/// Collects Docker's JSON messages, failing on an error message.
 fn report(answer: &[u8]) -> Result<Vec<String>> {
     let messages = serde_json::Deserializer::from_slice(answer).into_iter::<StreamMessage>();
     let mut lines = Vec::new();
@@ -281,7 +280,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prune_tells_what_went() {
+    fn a_prune_reports_removed_images() {
         let describe = |it| describe_pruned(&crate::api::read(it).expect("a valid response"));
         let pruned = json!({"ImagesDeleted": [{"Untagged": "a:1"}], "SpaceReclaimed": 2_000_000});
         assert_eq!(describe(&pruned), "Untagged: a:1\nTotal reclaimed space: 2MB\n");
@@ -290,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_in_the_stream_is_one() {
+    fn an_error_message_fails_the_stream() {
         assert!(report(b"{\"stream\":\"Loaded image: a:1\\n\"}\n").is_ok());
         let error = report(b"{\"stream\":\"\"}\n{\"error\":\"it is damaged\"}\n");
         assert_eq!(error.expect_err("an error").to_string(), "it is damaged");

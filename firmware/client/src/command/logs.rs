@@ -94,7 +94,7 @@ impl Logs {
         Self { name, options }
     }
 
-    /// What was said last.
+    /// Selects the last `count` lines.
     pub(super) fn last_lines(name: String, count: u32) -> Self {
         let selection = LogSelection { tail: count.to_string(), ..LogSelection::default() };
         Self { name, options: LogOptions { selection, ..LogOptions::default() } }
@@ -206,7 +206,7 @@ struct Printer<'a> {
 }
 
 impl Printer<'_> {
-    /// Prints a line; answers whether somebody still reads.
+    /// Prints a line and returns whether the output is still open.
     async fn print(&mut self, channel: Channel, content: &[u8]) -> Result<bool> {
         let line = match channel {
             Channel::Engine => {
@@ -263,7 +263,7 @@ impl Printer<'_> {
         }
     }
 
-    /// Asks for the names of all tasks of a service; what is unknown then stays without a name.
+    /// Fetches a service's task names. Unknown tasks stay unnamed.
     async fn learn(&mut self, service: &str) {
         for task in tasks(self.client, &[format!("service={service}")]).await.unwrap_or_default() {
             let name = self.names.task(&task);

@@ -181,13 +181,13 @@ fn path(network: &str) -> String {
 pub(super) struct NetworkIds(BTreeMap<String, String>);
 
 impl NetworkIds {
-    /// Asks for them.
+    /// Fetches the networks.
     pub(super) async fn fetch(client: &Client) -> Result<Self> {
         let networks: Vec<ApiNetwork> = client.get("/networks", &Query::new()).await?;
         Ok(Self(networks.into_iter().map(|network| (network.name, network.id)).collect()))
     }
 
-    /// The id of the network that a person means; what is unknown is left for the board to judge.
+    /// Resolves a name or ID prefix. Unknown values pass through for the node to validate.
     pub(super) fn of<'a>(&'a self, network: &'a str) -> &'a str {
         let by_beginning = || {
             let mut ids = self.0.values().filter(|id| id.starts_with(network));

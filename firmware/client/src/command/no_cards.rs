@@ -1,4 +1,4 @@
-//! `bramble card` and `bramble flash` where they cannot be: they know only how Linux treats disks.
+//! Stubs for `bramble card` and `bramble flash`, which require Linux.
 
 use anyhow::{Result, bail};
 use clap::Args;

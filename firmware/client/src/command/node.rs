@@ -175,7 +175,7 @@ impl Node {
     }
 }
 
-/// Boards end in the order they were named in.
+/// Acts on the nodes in argument order.
 async fn power(client: &Client, nodes: &[String], what: &str) -> Result<()> {
     for name in nodes {
         // Requests name a node by ID. The connected node may be in no cluster.
@@ -202,7 +202,7 @@ async fn pin(client: &Client, nodes: &[String], role: &str) -> Result<()> {
     Ok(())
 }
 
-/// Changes what is wanted of a node.
+/// Updates a node's specification.
 pub(super) async fn update(
     client: &Client,
     name: &str,
@@ -223,7 +223,7 @@ fn path(node: &str) -> String {
     format!("/nodes/{}", escape(node))
 }
 
-/// `self` is the node of the board that is talked to.
+/// Resolves `self` to the connected node.
 pub(super) async fn resolve(client: &Client, name: &str) -> Result<String> {
     if name == "self" { own_id(client).await } else { Ok(name.to_owned()) }
 }

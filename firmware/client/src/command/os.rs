@@ -69,7 +69,7 @@ impl Os {
     }
 }
 
-/// A node and what it says of its system.
+/// A node and its OS status.
 struct Entry {
     node: Node,
     /// `Err` while it does not answer.
@@ -82,7 +82,7 @@ impl Entry {
     }
 }
 
-/// All boards, by name.
+/// All nodes except witnesses, sorted by name.
 async fn entries(client: &Client) -> Result<Vec<Entry>> {
     let mut nodes: Vec<Node> = client.get("/nodes", &Query::new()).await?;
     nodes.retain(|node| !node.witness);
@@ -173,7 +173,7 @@ impl Update {
         }
     }
 
-    /// The boards that are meant: those that were named, or all appliances.
+    /// The named nodes, or all appliances.
     async fn targets<'all>(
         &self,
         client: &Client,

@@ -72,7 +72,7 @@ pub(super) fn warn(warnings: &[String]) {
     }
 }
 
-/// A list, one row a thing. A column that is in no heading is there for JSON and templates only.
+/// A table. Fields without a heading appear only in JSON and templates.
 #[derive(Debug)]
 pub(super) struct Table {
     headings: &'static [(&'static str, &'static str)],
@@ -199,8 +199,7 @@ pub(super) fn pretty(value: &Value) -> Result<String> {
     Ok(String::from_utf8(bytes)?)
 }
 
-/// Fills `{{.Path.To.Field}}` and `{{json .Path}}` with an object's values. The rest of Go's template
-/// language is not understood, and says so.
+/// Expands `{{.Path.To.Field}}` and `{{json .Path}}`. Other Go template syntax is an error.
 pub(super) fn fill(template: &str, object: &Value) -> Result<String> {
     let template = template.replace("\\t", "\t").replace("\\n", "\n");
     let mut text = String::new();
@@ -245,10 +244,10 @@ fn evaluate(expression: &str, object: &Value) -> Result<String> {
     })
 }
 
-/// Prints text. A reader that has gone away (`| head`) is no error.
+/// Prints text, ignoring a broken pipe (`| head`).
 ///
 /// # Errors
-/// If the output takes nothing for another reason.
+/// If the write fails for another reason.
 pub fn print(text: &str) -> Result<()> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {

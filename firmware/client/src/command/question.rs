@@ -1,10 +1,10 @@
-//! Questions before something is gone for good.
+//! Confirmation prompts for destructive commands.
 
 use std::io::{self, IsTerminal, Write};
 
 use anyhow::{Context, Result, bail};
 
-/// Asks the person at the terminal; without one nobody can agree, but by `flag` beforehand.
+/// Prompts for confirmation. Without a terminal, fails and suggests `flag`.
 pub(super) fn is_agreed(question: &str, flag: &str) -> Result<bool> {
     if !io::stdin().is_terminal() {
         bail!("cannot prompt without a terminal: {question} Use {flag} to confirm");

@@ -34,7 +34,7 @@ impl Rehearse {
     }
 }
 
-/// What it comes to, and below it a line for each task, volume and image.
+/// Formats the summary, then a line for each task, volume and image.
 fn describe(rehearsal: &Rehearsal, now: Timestamp) -> String {
     let mut lines: Vec<(&str, &str, String)> = Vec::new();
     for moved in &rehearsal.moves {
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_tells_of_each_task_and_of_all_data() {
+    fn tasks_and_data_get_a_line_each() {
         let text = |text: &str| text.to_owned();
         let rehearsal = Rehearsal {
             answer: text("Without pi-3 much would change."),

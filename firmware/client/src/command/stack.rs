@@ -197,7 +197,7 @@ impl Deploy {
         if has_files { deployment.finish(client).await } else { deployment.wait(client).await }
     }
 
-    /// Makes a stack what it is to be. `is_again` shows what differs, and touches nothing if nothing does.
+    /// Deploys a stack. With `is_again`, prints the differences and does nothing if there are none.
     async fn apply(
         &self,
         client: &Client,

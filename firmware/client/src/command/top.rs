@@ -1,4 +1,4 @@
-//! `bramble top`: boards, services and tasks in a terminal, as they change.
+//! `bramble top`: a live view of nodes, services and tasks.
 
 mod cluster;
 mod drawing;
@@ -26,20 +26,20 @@ use self::{cluster::Cluster, drawing::Picture, terminal::Terminal, view::View};
 use super::output::{ListFormat, Table};
 use crate::api::{Client, Query, lines::Lines};
 
-/// Bytes of a line, at most: the first one tells of everything there is.
+/// Maximum line size. The first line is a full snapshot.
 const LINE_BYTES_MAX: usize = 64 << 20;
-/// A board that leads has news of its sensors every two seconds.
+/// Read timeout. The leader sends sensor readings every two seconds.
 const SILENCE: Duration = Duration::from_secs(10);
-/// Between two tries to reach the board again.
+/// Delay between reconnection attempts.
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
-/// Between two drawings while nothing happens: ages grow.
+/// Idle redraw interval, which keeps ages current.
 const TICK: Duration = Duration::from_secs(1);
 /// Changes that wait until they are drawn.
 const CHANGES_MAX: usize = 64;
 
-/// What comes from the board.
+/// An event from the connection.
 enum News {
-    /// Everything, after the board was reached.
+    /// A full snapshot after connecting.
     Everything(Change),
     Change(Change),
     /// It does not answer.
@@ -82,10 +82,10 @@ async fn next(lines: &mut Lines) -> Result<Change> {
     change.context("the node closed the stream")
 }
 
-/// Passes on what the board tells, and asks it again whenever it falls silent.
+/// Forwards changes, and reconnects when the stream stalls.
 async fn follow(client: &Client, mut lines: Lines, news: mpsc::Sender<News>) -> Result<Infallible> {
     loop {
-        // Silence alone is no loss: a board that hears no leader has nothing new to tell.
+        // A timeout does not mean the node is down: without a leader it has no changes to send.
         while let Ok(change) = next(&mut lines).await {
             news.send(News::Change(change)).await?;
         }
@@ -107,7 +107,7 @@ async fn follow(client: &Client, mut lines: Lines, news: mpsc::Sender<News>) -> 
     }
 }
 
-/// Draws until the person has seen enough.
+/// Draws until the user quits.
 async fn show(mut cluster: Cluster, mut news: mpsc::Receiver<News>) -> Result<()> {
     let mut terminal = Terminal::open().context("cannot draw on the terminal")?;
     let mut events = terminal::events();
@@ -127,7 +127,7 @@ async fn show(mut cluster: Cluster, mut news: mpsc::Receiver<News>) -> Result<()
             event = events.recv() => match event.transpose()? {
                 Some(Event::Key(key)) if view.press(key, &lists) => {}
                 None | Some(Event::Key(_)) => return Ok(()),
-                // Another size: it is drawn anew in any case.
+                // A resize needs only the redraw that follows anyway.
                 Some(_) => {}
             },
             told = news.recv() => match told {
@@ -148,7 +148,7 @@ async fn show(mut cluster: Cluster, mut news: mpsc::Receiver<News>) -> Result<()
     }
 }
 
-/// The boards, for who has no terminal.
+/// The node table for non-interactive output.
 fn table(cluster: &Cluster) -> Table {
     const COLUMNS: &[(&str, &str)] = &[
         ("NODE", "Name"),

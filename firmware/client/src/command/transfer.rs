@@ -1,4 +1,4 @@
-//! Files on their way to a board and from it.
+//! File uploads and downloads.
 
 use std::{
     ffi::OsString,
@@ -67,7 +67,7 @@ pub(super) async fn open(file: &Path) -> Result<(Reader, Option<u64>)> {
     Ok((Box::new(opened), Some(length)))
 }
 
-/// What is sent, read as the board takes it.
+/// A streaming request body that reports progress.
 pub(super) fn body(reader: Reader, bar: &ProgressBar) -> Body {
     let bar = bar.clone();
     let chunks = ReaderStream::with_capacity(reader, PIECE_BYTES);
@@ -75,8 +75,8 @@ pub(super) fn body(reader: Reader, bar: &ProgressBar) -> Body {
     BodyExt::boxed(StreamBody::new(chunks.map_ok(Frame::data)))
 }
 
-/// Writes what a board answers to a file, or to the standard output for `-`. The file has its name when it is
-/// whole, and not before: a backup that broke off takes the place of none.
+/// Saves a response to a file, or to standard output for `-`. The file is renamed into place when
+/// complete, so an interrupted backup never replaces an older one.
 pub(super) async fn save(response: Response<Incoming>, file: &Path) -> Result<()> {
     if file == Path::new("-") {
         return receive(response, tokio::io::stdout()).await;
@@ -103,13 +103,13 @@ pub(super) async fn save_verified<T>(
     };
     let written = written.await;
     if written.is_err() {
-        // What is there of it is of no use.
+        // Discard the partial download.
         let _ = tokio::fs::remove_file(&unfinished).await;
     }
     written
 }
 
-/// Reads an answer that tells how something goes, a line of JSON each, until `judge` has heard how it ended.
+/// Reads JSON progress lines until `judge` returns a result.
 pub(super) async fn follow<L: DeserializeOwned, T>(
     body: Incoming,
     mut judge: impl FnMut(L) -> Option<Result<T>>,

@@ -52,7 +52,7 @@ fn machine() -> (tempfile::TempDir, Disks) {
 }
 
 #[test]
-fn the_system_disk_is_known_through_what_is_built_upon_it() {
+fn the_system_disk_is_detected_through_stacked_devices() {
     let (_folder, disks) = machine();
     let disk = disks.disk("sda");
     assert!(!disk.is_removable);
@@ -80,7 +80,7 @@ fn candidates_are_removable_and_not_empty() {
 }
 
 #[test]
-fn what_is_no_disk_is_refused_in_words() {
+fn a_non_block_device_is_rejected() {
     let disks = Disks::look().expect("this machine");
     let file = tempfile::NamedTempFile::new().expect("a file");
     let error = disks.writable(file.path()).expect_err("it is a file").to_string();

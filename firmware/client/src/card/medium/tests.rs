@@ -17,7 +17,7 @@ fn table(kind: u8, start: u32, length: u32) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_no_card_is_refused_in_words() {
+fn an_invalid_medium_is_rejected() {
     assert!(refused(b"").contains("is too short"));
     assert!(refused(&[0; 4_096]).contains("no partition table"));
     assert!(refused(&table(0x83, 8_192, 1)).contains("not FAT32"));
@@ -27,7 +27,7 @@ fn what_is_no_card_is_refused_in_words() {
 }
 
 #[test]
-fn what_cannot_be_opened_is_named() {
+fn open_errors_include_the_path() {
     let error =
         Medium::open(Path::new("/proc/self/missing/at/all"), false).expect_err("it is not there");
     assert_eq!(error.to_string(), "cannot open /proc/self/missing/at/all");

@@ -8,7 +8,7 @@ fn settings(text: &str) -> Settings {
 }
 
 #[test]
-fn a_commented_example_gives_way() {
+fn a_commented_example_is_replaced() {
     let mut settings = settings(TEMPLATE);
     settings.set("cluster", "key", "ab".into()).expect("it is set");
     settings.set("network", "vlan", 7.into()).expect("it is set");
@@ -51,7 +51,7 @@ fn lists_and_labels_are_written_on_one_line() {
 }
 
 #[test]
-fn what_cannot_be_edited_is_left_alone() {
+fn a_failed_edit_changes_nothing() {
     for text in
         ["cluster = { join = [] }\n", "cluster.join = []\n", "x = \"\"\"\n[cluster]\n\"\"\"\n"]
     {

@@ -1,4 +1,4 @@
-//! On loop devices, so as root.
+//! These tests use loop devices and need root.
 
 use std::process::Command;
 

@@ -82,7 +82,7 @@ pub(super) struct Changes {
 pub(super) struct Outcome {
     /// Each change in a line, without secrets.
     pub(super) changed: Vec<String>,
-    /// The key, if one was drawn.
+    /// The cluster key, if one was generated.
     pub(super) drawn_key: Option<String>,
 }
 

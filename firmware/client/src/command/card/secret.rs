@@ -1,4 +1,4 @@
-//! Secrets, from where others do not see them.
+//! Reads secrets without exposing them on the command line.
 
 use std::{
     fs,
@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 
-/// Bytes of a file with a secret.
+/// Maximum size of a secret file.
 const SECRET_MAX: usize = 4_096;
 
 /// The secret that an argument names: `@FILE`, `-`, or the secret itself.
@@ -40,7 +40,7 @@ pub(super) fn read_file(argument: &str, file: &str) -> Result<String> {
     Ok(secret.to_owned())
 }
 
-/// Asks at the terminal, without showing what is typed.
+/// Prompts with terminal echo disabled.
 pub(super) fn prompt(question: &str) -> Result<String> {
     eprint!("{question}");
     io::stderr().flush()?;
@@ -62,7 +62,7 @@ pub(super) fn prompt(question: &str) -> Result<String> {
     }
 }
 
-/// Whether there is somebody to ask.
+/// Whether prompting is possible.
 pub(super) fn is_terminal() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }

@@ -129,7 +129,7 @@ fn an_image_is_changed_in_place_with_its_checksum() -> Result<()> {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-fn a_value_that_a_board_would_refuse_changes_nothing() -> Result<()> {
+fn an_invalid_value_changes_nothing() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let image = image(folder.path())?;
     let before = fs::read(&image)?;

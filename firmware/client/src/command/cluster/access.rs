@@ -22,9 +22,9 @@ use crate::{
     },
 };
 
-/// Where the API has its accesses.
+/// The client credentials endpoint.
 const PATH: &str = "/bramble/accesses";
-/// Where the folder has what it takes to push and pull images.
+/// The subdirectory for registry credentials.
 const REGISTRY: &str = "registry";
 
 /// Computers that are no boards and may use the cluster.
@@ -104,7 +104,7 @@ async fn issue(
     let is_new = prepare(folder)?;
     let asked = client.post(path, &Query::new(), request).await;
     if asked.is_err() && is_new {
-        // It is empty, and nobody asked for an empty one.
+        // Do not leave an empty directory behind.
         let _ = fs::remove_dir(folder);
     }
     write(folder, &asked?).with_context(|| {
@@ -122,7 +122,7 @@ async fn add(client: &Client, wanted: &NewAccess, folder: &Path) -> Result<()> {
     print(&instructions(wanted, folder, address.unwrap_or("bramble.local")))
 }
 
-/// Makes the folder, unless it is there; whether it is new. Nothing that is in it is overwritten.
+/// Creates the directory if needed and returns whether it is new. Never overwrites files.
 fn prepare(folder: &Path) -> Result<bool> {
     let names = Bundle::default().files().map(|(name, _)| name);
     if let Some(file) = names.iter().map(|name| folder.join(name)).find(|file| file.exists()) {
@@ -135,7 +135,7 @@ fn prepare(folder: &Path) -> Result<bool> {
     Ok(true)
 }
 
-/// Makes a folder that is its owner's alone.
+/// Creates a directory with mode 0700.
 fn make(folder: &Path) -> Result<()> {
     #[cfg_attr(not(unix), expect(unused_mut, reason = "only Unix has modes"))]
     let mut builder = DirBuilder::new();
@@ -160,7 +160,7 @@ fn write(folder: &Path, bundle: &Bundle) -> Result<()> {
     Ok(())
 }
 
-/// What the person does next.
+/// The next steps for the user.
 fn instructions(wanted: &NewAccess, folder: &Path, address: &str) -> String {
     let NewAccess { name, is_read_only, days } = wanted;
     let may = if *is_read_only { "read-only access" } else { "full access" };
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn accesses_are_listed_with_their_rights_and_their_end() -> Result<()> {
+    fn credentials_are_listed_with_permissions_and_expiry() -> Result<()> {
         let access = |name: &str, has_expired: bool| {
             json!({
                 "id": "x", "name": name, "is_read_only": has_expired, "has_expired": has_expired,

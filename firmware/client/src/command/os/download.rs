@@ -26,7 +26,7 @@ impl Downloaded {
 
 impl Drop for Downloaded {
     fn drop(&mut self) {
-        // Left behind it is only in the way.
+        // Best-effort cleanup.
         let _ = std::fs::remove_file(&self.0);
     }
 }

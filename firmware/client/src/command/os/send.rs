@@ -1,4 +1,4 @@
-//! An update on its way to a board.
+//! Uploads an OS update to a node.
 
 use std::path::{Path, PathBuf};
 
@@ -21,7 +21,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct UpdateFile {
     path: PathBuf,
-    /// What it claims to be; the boards verify it.
+    /// The unverified header; nodes verify it.
     pub(super) header: Header,
 }
 
@@ -37,7 +37,7 @@ impl UpdateFile {
         opened.await?
     }
 
-    /// Sends it to a board, unless that has it already.
+    /// Uploads the update unless the node already has it.
     pub(super) async fn send(
         &self,
         client: &Client,
@@ -63,7 +63,7 @@ impl UpdateFile {
         print(&format!("{name}: {staged} staged and verified\n"))
     }
 
-    /// Another update may have the same version, and is another one all the same.
+    /// Compares the counter too, because different updates can share a version.
     fn is_held(&self, system: &OsStatus, version: &str) -> bool {
         system.staged.as_deref() == Some(version)
             && system.staged_counter == Some(self.header.counter)
@@ -76,7 +76,7 @@ impl UpdateFile {
             && system.staged.is_none()
     }
 
-    /// Shows how it goes until it has ended; returns the version that lies ready.
+    /// Shows progress and returns the staged version.
     async fn follow(&self, name: &str, body: Incoming) -> Result<String> {
         let template = "{prefix} {msg:8} {bar:40} {bytes}/{total_bytes}  {eta} left";
         let bar = start_bar(Some(0), template, false).with_prefix(name.to_owned());

@@ -1,4 +1,4 @@
-//! Waiting until services run as they are wanted, and showing how far they are.
+//! Waits for services to converge and shows their progress.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,13 +17,13 @@ use crate::{
     command::ps,
 };
 
-/// Between two looks.
+/// Poll interval.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
-/// For so long all tasks must run before they count as running.
+/// How long all tasks must stay running to count as converged.
 const STEADY: Duration = Duration::from_secs(1);
-/// Tasks that have failed before somebody has to look; programs may fail until what they need is there.
+/// Task failures before a service counts as failing. Tasks may fail until their dependencies start.
 const FAILURES: usize = 3;
-/// For so long a service may do nothing but fail.
+/// Timeout for a continuously failing service.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The number of services in one request, which bounds the length of its URL.
 const BATCH_SIZE: usize = 100;
@@ -39,21 +39,20 @@ const PULL_FAILED: &str = "failed to pull ";
 enum Progress {
     /// All tasks run, after a failed pull rolled back the last update.
     RolledBack { wanted: u64, reason: String },
-    /// So many tasks run of so many, why it does not go on, if a task says, and whether that is likely
-    /// to stay so.
+    /// Still converging, with any task error and whether it is likely to persist.
     Going { running: u64, wanted: u64, trouble: Option<String>, is_failing: bool },
     /// Every task runs and is of the newest specification.
     There { wanted: u64 },
-    /// Somebody has to look.
+    /// Needs manual intervention.
     Stuck { reason: String },
 }
 
-/// A service that does not get where it should be.
+/// A service that failed to converge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::command) struct Stuck {
     /// Its name.
     pub(in crate::command) service: String,
-    /// Why.
+    /// The cause.
     pub(in crate::command) reason: String,
 }
 
@@ -85,7 +84,7 @@ impl WaitOptions {
     }
 }
 
-/// Waits until all services run as they are wanted, or one does not get there; answers those.
+/// Waits until all services converge or one fails. Returns the failed services.
 pub(in crate::command) async fn wait_for_all(
     client: &Client,
     ids: &[String],
@@ -125,7 +124,7 @@ pub(in crate::command) async fn wait_for_all(
     }
 }
 
-/// One service on its way.
+/// The convergence state of one service.
 struct Way {
     id: String,
     name: String,
@@ -133,11 +132,11 @@ struct Way {
     is_there: bool,
     /// Since when all tasks run.
     steady_since: Option<Instant>,
-    /// Since when it does nothing but fail.
+    /// When the service started failing continuously.
     failing_since: Option<Instant>,
-    /// What was last said of it.
+    /// The last reported error.
     trouble: String,
-    /// Somebody has to look.
+    /// Whether it needs manual intervention.
     is_stuck: bool,
     /// Whether a pull was seen. Without one, a rollback belongs to an earlier command.
     has_pulled: bool,
@@ -165,7 +164,7 @@ impl Way {
         }
     }
 
-    /// Takes in how far it is; answers what is to be said once.
+    /// Records progress and returns any message to print once.
     fn go_on(&mut self, name: String, progress: Progress) -> Option<String> {
         self.bar.set_prefix(name.clone());
         self.name = name;
@@ -214,7 +213,7 @@ impl Way {
         self.is_stuck || self.failing_since.is_some_and(|since| since.elapsed() >= PATIENCE)
     }
 
-    /// One that fails when another one has given up will hardly get there, either.
+    /// Once another service has given up, a failing one is unlikely to converge either.
     fn into_stuck(self) -> Option<Stuck> {
         let reason = if self.is_stuck {
             self.trouble
@@ -237,7 +236,7 @@ async fn poll(client: &Client, ids: &[String]) -> Result<Vec<(String, Progress)>
     task_filters.push("_up-to-date=true".to_owned());
     let current = ps::tasks(client, &task_filters).await?;
     let current: BTreeSet<String> = current.into_iter().map(|task| task.id).collect();
-    // Read last: if it says that a roll-out is over, the tasks above are as it left them.
+    // Read last: if the rollout is complete, the tasks above reflect its result.
     let query = Query::new().with_flag("status", true).with_filters(&filters("id"))?;
     let services: Vec<types::service::Service> = client.get("/services", &query).await?;
     let mut polled = Vec::new();
@@ -286,7 +285,7 @@ fn judge(
         running().filter(|task| task.desired_state == "running" && !current.contains(&task.id));
     let running = counted.running_tasks.saturating_sub(old.count() as u64);
     let wanted = counted.desired_tasks;
-    // What older tasks died of is no news.
+    // Ignore errors from outdated tasks.
     let of_now = || tasks.iter().filter(|task| current.contains(&task.id));
     let trouble = || {
         let failed =
@@ -295,7 +294,7 @@ fn judge(
         last.map(|task| task.status.err.clone())
     };
     let finds_no_board = |task: &types::task::Task| {
-        // What waits for another service gets going when that does.
+        // A task waiting for a dependency starts when the dependency does.
         let error = &task.status.err;
         task.status.state == "pending" && !error.is_empty() && !error.starts_with("waits for ")
     };
@@ -377,7 +376,7 @@ fn has_failed_permanently<'a>(
     policy.condition == "none" || limit.is_some_and(|limit| failures > limit)
 }
 
-/// A job is there when its tasks have ended well.
+/// A job has converged when its tasks have completed successfully.
 fn judge_job(
     service: &types::service::Service,
     counted: types::service::ServiceStatus,

@@ -56,7 +56,7 @@ pub struct Create {
     wait: WaitOptions,
 }
 
-/// This computer's time zone as POSIX writes it: the last line of its file says that.
+/// The local POSIX time zone, from the last line of `/etc/localtime`.
 fn time_zone() -> Option<String> {
     let file = std::fs::read("/etc/localtime").ok()?;
     let line = file.strip_suffix(b"\n")?.rsplit(|byte| *byte == b'\n').next()?;
@@ -205,7 +205,7 @@ impl Lists {
     }
 }
 
-/// Reads every text, or says which is wrong.
+/// Parses every value, stopping at the first error.
 pub(super) fn each<T>(texts: &[String], read: impl Fn(&str) -> Result<T>) -> Result<Vec<T>> {
     texts.iter().map(|text| read(text)).collect()
 }

@@ -1,4 +1,4 @@
-//! Options that `service create` and `service update` share: each says one thing or nothing.
+//! Single-valued options shared by `service create` and `service update`.
 
 use anyhow::{Result, bail};
 use bramble_api_types::{
@@ -234,7 +234,7 @@ fn word(choice: impl ValueEnum) -> String {
     choice.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
-/// Overwrites what was said.
+/// Overwrites the field if the option was given.
 fn set<T>(field: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *field = value;
@@ -249,7 +249,7 @@ fn set_some<T>(field: &mut Option<T>, value: Option<T>) {
 }
 
 impl Options {
-    /// Writes into a specification what was said; the rest stays.
+    /// Applies the given options and leaves other fields unchanged.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<()> {
         let task = &mut spec.task_template;
         self.container.apply(&mut task.container_spec)?;

@@ -1,4 +1,4 @@
-//! What a deployment would change, said before it does.
+//! Previews the changes of a deployment.
 
 use anyhow::Result;
 use bramble_api_types::stack::Change;
@@ -23,7 +23,7 @@ pub struct PlanFormat {
     no_trunc: bool,
 }
 
-/// Prints a plan: a row a field that differs, or in JSON a line an object.
+/// Prints a plan: one row per changed field, or one JSON line per object.
 pub(super) fn print_changes(changes: &[Change], format: &PlanFormat) -> Result<()> {
     let PlanFormat { format, no_trunc } = format.clone();
     if format.as_deref() == Some("json") {

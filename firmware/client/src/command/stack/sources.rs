@@ -17,7 +17,7 @@ use clap::Args;
 
 use crate::command::output::warn;
 
-/// Bytes of any file that a stack is made of: no secret or config may have more.
+/// Maximum source file size; no secret or config may be larger.
 const BYTES: u64 = 1 << 20;
 
 /// The files of a stack.
@@ -83,14 +83,14 @@ impl Sources {
     }
 }
 
-/// The files of this computer; remembers which were read, and how they were then.
+/// Local file access that records each file's state for change detection.
 #[derive(Debug, Default)]
 pub(super) struct Disk {
     standard_input: RefCell<Option<Vec<u8>>>,
     seen: RefCell<BTreeMap<PathBuf, Mark>>,
 }
 
-/// What changes with a file: when it was written, and its size. `None` if it is not there.
+/// A file's modification time and size; `None` if it is missing.
 type Mark = Option<(SystemTime, u64)>;
 
 fn mark(path: &Path) -> Mark {
@@ -104,7 +104,7 @@ impl Disk {
         self.seen.borrow_mut().insert(path.to_owned(), mark(path));
     }
 
-    /// Whether a file that was read is another one now.
+    /// Whether any watched file has changed.
     pub(super) fn has_changed(&self) -> bool {
         self.seen.borrow().iter().any(|(path, before)| mark(path) != *before)
     }
@@ -118,7 +118,7 @@ impl Disk {
 impl Files for Disk {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         if path.ends_with("-") {
-            // It can be read once, and may be asked for twice.
+            // Cache standard input, which may be requested twice.
             let mut known = self.standard_input.borrow_mut();
             if known.is_none() {
                 let mut text = Vec::new();
@@ -127,7 +127,7 @@ impl Files for Disk {
             }
             return Ok(known.clone().unwrap_or_default());
         }
-        // Before it is read: what is written meanwhile is seen later.
+        // Record the state first, so that a concurrent write is detected later.
         self.watch(path);
         let mut bytes = Vec::new();
         std::fs::File::open(path)?.take(BYTES + 1).read_to_end(&mut bytes)?;
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_a_stack_is_made_of_is_watched() -> Result<()> {
+    fn all_stack_sources_are_watched() -> Result<()> {
         let folder = tempfile::tempdir()?;
         let file = |name: &str, text: &str| fs::write(folder.path().join(name), text);
         file(
@@ -168,7 +168,7 @@ mod tests {
             ("db.yaml", ""),
             ("db.env", "A=12\n"),
             ("key.txt", "another"),
-            // It was looked for, and is new.
+            // Missing files are watched too.
             (".env", "B=1\n"),
         ] {
             file(name, text)?;

@@ -132,11 +132,11 @@ pub(super) fn path(stack: &str, action: &str) -> String {
     format!("/bramble/stacks/{}/{action}", escape(stack))
 }
 
-/// Shows what the newest task of a service that has run said last. It is help, and no error if it fails.
+/// Prints the last log lines of the newest failed task, on a best-effort basis.
 async fn show_last_lines(client: &Client, service: &str) {
     let tasks =
         ps::tasks(client, &[format!("service={service}")]).await.unwrap_or_default().into_iter();
-    // One that runs and one that was not tried have nothing to tell.
+    // Skip tasks that are running or never started.
     let has_failed = |task: &types::task::Task| {
         task.status.container_status.is_some() && task.status.state != "running"
     };

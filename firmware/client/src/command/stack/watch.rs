@@ -8,18 +8,17 @@ use tokio_util::sync::CancellationToken;
 use super::{Deploy, sources::Disk};
 use crate::api::Client;
 
-/// Between two looks at the files.
+/// Poll interval.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
-/// Looks without a change before what was written counts as whole: editors and `git` write in steps.
+/// Unchanged polls required before deploying, because editors and `git` write in steps.
 const QUIET_LOOKS: u32 = 3;
-/// When a deployment failed, it is tried again after so long, though no file has changed.
+/// Delay before retrying a failed deployment whose files are unchanged.
 const TRY_AGAIN: Duration = Duration::from_secs(10);
 
 /// How long a deployment may go on after Ctrl-C, so that it is not left half-way.
 const LAST_STEPS: Duration = Duration::from_secs(5);
 
-/// Deploys whenever a file has changed, until Ctrl-C. Files that make no sense change nothing: what
-/// was deployed last stays.
+/// Redeploys on file changes until Ctrl-C. Invalid files leave the last deployment in place.
 pub(super) async fn watch(deploy: &Deploy, client: &Client) -> Result<()> {
     let (disk, end) = (Disk::default(), CancellationToken::new());
     let ending = end.clone();
@@ -45,8 +44,7 @@ pub(super) async fn watch(deploy: &Deploy, client: &Client) -> Result<()> {
     Ok(())
 }
 
-/// Deploys what the files say now, and waits for it until they say something else. Answers whether
-/// there is nothing to try again.
+/// Deploys and waits for convergence or a file change. Returns `false` if a retry is needed.
 async fn deploy_once(
     deploy: &Deploy,
     client: &Client,
@@ -88,7 +86,7 @@ async fn changed(disk: &Disk) {
     }
 }
 
-/// Waits until nobody writes any more.
+/// Waits until the files stop changing.
 async fn settle(disk: &Disk) {
     let mut quiet = 0;
     while quiet < QUIET_LOOKS {

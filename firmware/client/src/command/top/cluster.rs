@@ -1,4 +1,4 @@
-//! The cluster as its boards tell it: every change is put into what was known.
+//! A local view of the cluster, updated incrementally.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,18 @@ use bramble_cluster::counted;
 
 use crate::api::read;
 
-/// What is there now.
+/// The current cluster state.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Cluster {
     /// The cluster's time of the last change, in milliseconds.
     pub(super) at: u64,
-    /// Whether anybody leads.
+    /// Whether the cluster has a leader.
     pub(super) has_quorum: bool,
     /// The problems, unless the leader is too old to report them.
     pub(super) problems: Option<Vec<Problem>>,
-    /// The boards by their ids; so are all others.
+    /// The nodes. All maps are keyed by ID.
     pub(super) boards: BTreeMap<String, Node>,
-    /// What the boards' sensors say.
+    /// Sensor readings per node.
     pub(super) readings: BTreeMap<String, Readings>,
     /// The services.
     pub(super) services: BTreeMap<String, Service>,
@@ -28,7 +28,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Takes a change in. A later firmware may tell of things that are unknown here.
+    /// Applies a change. Newer firmware may send unknown object kinds.
     pub(super) fn take(&mut self, change: Change) -> Result<()> {
         self.at = change.at;
         for key in &change.gone {
@@ -56,12 +56,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// What a board is called; its id if it is not there.
+    /// A node's name, or its ID if unknown.
     pub(super) fn board_name<'a>(&'a self, id: &'a str) -> &'a str {
         self.boards.get(id).map_or(id, |board| board.name.as_str())
     }
 
-    /// The tasks that there are or should be, not those that were.
+    /// The tasks whose desired state is `running`.
     pub(super) fn current_tasks(&self) -> impl Iterator<Item = &Task> {
         self.tasks.values().filter(|task| task.desired == "running")
     }
@@ -83,7 +83,7 @@ impl Cluster {
             .collect()
     }
 
-    /// How it all goes, in a few words, and whether it goes well.
+    /// Returns a short summary and whether the cluster is healthy.
     pub(super) fn summary(&self) -> (String, bool) {
         let boards = self.boards.values().filter(|board| !board.has_left);
         let mut wrong = Vec::new();

@@ -1,4 +1,4 @@
-//! Draws the lists: what there is room for, whatever the terminal's size.
+//! Renders the lists to fit the terminal.
 
 use ratatui_core::{
     buffer::Buffer,
@@ -26,7 +26,7 @@ pub(super) struct Picture<'a> {
 }
 
 impl Picture<'_> {
-    /// Draws everything anew.
+    /// Redraws the screen.
     pub(super) fn draw(&self, buffer: &mut Buffer) {
         let area = buffer.area;
         if area.height == 0 || area.width == 0 {
@@ -93,7 +93,7 @@ impl Picture<'_> {
         }
     }
 
-    /// Who sees no colours sees what is bold.
+    /// Uses bold for emphasis when colours are disabled.
     fn style(&self, tone: Tone) -> Style {
         let colour = |colour| if self.is_coloured { Style::new().fg(colour) } else { Style::new() };
         match tone {
@@ -126,7 +126,7 @@ fn draw_row(
     buffer.set_style(line, whole);
 }
 
-/// Lines for each list: all that it wants, or what is left when the others have as much.
+/// Divides the lines fairly among the lists, up to the height that each needs.
 fn share(lines: usize, wanted: [usize; 3]) -> [usize; 3] {
     let mut heights = [0; 3];
     for _ in 0..lines {
@@ -137,7 +137,7 @@ fn share(lines: usize, wanted: [usize; 3]) -> [usize; 3] {
     heights
 }
 
-/// The marked row stands in the middle, where there are more than there is room for.
+/// Scrolls to centre the selected row.
 fn first_shown(marked: usize, rows: usize, room: usize) -> usize {
     marked.saturating_sub(room / 2).min(rows.saturating_sub(room))
 }

@@ -1,40 +1,40 @@
-//! A list on the screen: its columns, its rows, and what of them there is room for.
+//! A table's columns, rows and layout.
 
 /// Between two columns.
 const GAP: usize = 2;
-/// What the last column is left with before others go.
+/// Minimum width of the last column before others are dropped.
 const LAST_WIDTH_MIN: usize = 12;
 
 /// A column.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Column {
-    /// What stands above it.
+    /// The heading.
     pub(super) title: &'static str,
-    /// Where there is little room, the column with the highest goes first; that with 0 stays.
+    /// On narrow terminals the highest value is dropped first; 0 is never dropped.
     pub(super) expendable: u8,
-    /// Whether the list can be in the order of its numbers.
+    /// Whether the column is sortable.
     pub(super) has_order: bool,
 }
 
-/// How a text is meant.
+/// The severity of a cell.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Tone {
     #[default]
     Plain,
     /// Of less interest.
     Quiet,
-    /// Somebody should look.
+    /// Needs attention.
     Warning,
     /// It does not work.
     Bad,
 }
 
-/// What stands in a column of a row.
+/// A table cell.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Cell {
     pub(super) text: String,
     pub(super) tone: Tone,
-    /// By what rows are put in order: the largest comes first.
+    /// The sort key, in descending order.
     pub(super) weight: f64,
 }
 
@@ -55,7 +55,7 @@ impl Cell {
 /// A row.
 #[derive(Debug, Clone)]
 pub(super) struct Row {
-    /// Of what it tells.
+    /// The object's ID.
     pub(super) id: String,
     pub(super) cells: Vec<Cell>,
 }
@@ -63,7 +63,7 @@ pub(super) struct Row {
 /// A list.
 #[derive(Debug, Clone)]
 pub(super) struct List {
-    /// What stands above its first column.
+    /// The first column's heading.
     pub(super) title: String,
     pub(super) columns: &'static [Column],
     pub(super) rows: Vec<Row>,
@@ -86,7 +86,7 @@ impl List {
         Self { title: title.into(), columns, rows }
     }
 
-    /// The column after `order` that the list can be in the order of.
+    /// The next sortable column after `order`.
     pub(super) fn next_order(&self, order: usize) -> usize {
         let later = (order + 1..self.columns.len()).find(|column| self.columns[*column].has_order);
         later.unwrap_or(0)
@@ -97,7 +97,7 @@ impl List {
         let wanted = |column: usize| {
             let cells = self.rows.iter().map(|row| row.cells[column].text.chars().count());
             let title = if column == 0 { &self.title } else { self.columns[column].title };
-            // The arrow of the order has room, too.
+            // Reserve space for the sort arrow.
             cells.max().unwrap_or(0).max(title.chars().count() + 1)
         };
         let last = self.columns.len() - 1;
@@ -114,7 +114,7 @@ impl List {
             let first = (0..kept.len()).max_by_key(place).unwrap_or(last);
             kept.remove(first);
         }
-        // What is last takes the room that is left.
+        // The last column takes the remaining width.
         let before: usize = kept.iter().rev().skip(1).map(|(_, wanted)| wanted + GAP).sum();
         if let Some((_, wanted)) = kept.last_mut() {
             *wanted = width.saturating_sub(before);

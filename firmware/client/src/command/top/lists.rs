@@ -1,4 +1,4 @@
-//! What the lists of boards, services and tasks say.
+//! The contents of the node, service and task lists.
 
 use std::time::Duration;
 
@@ -45,14 +45,14 @@ const TASKS: &[Column] = &[
     column("WHY", 3, false),
 ];
 
-/// What tasks are shown of.
+/// The node or service whose tasks are listed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Subject {
     Board(String),
     Service(String),
 }
 
-/// All boards, in the order of a column.
+/// All nodes, sorted by a column.
 pub(super) fn boards(cluster: &Cluster, now: u64, order: usize) -> List {
     let boards = cluster.boards.values().filter(|board| !board.has_left);
     let rows = boards.map(|board| {
@@ -100,7 +100,7 @@ fn number(number: usize) -> Cell {
     Cell::new(number.to_string()).weighing(number as f64)
 }
 
-/// How a board is, in words.
+/// Describes a node's state.
 fn state(board: &Node, now: u64) -> Cell {
     if board.state != "ready" {
         let silence = short_duration(since(board.since, now));
@@ -156,7 +156,7 @@ fn replicas(service: &Service) -> Cell {
     Cell::new(text).weighing(number(lacking).weight).toned(tone)
 }
 
-/// The tasks on a board or of a service, in the order of a column.
+/// The tasks of a node or service, sorted by a column.
 pub(super) fn tasks(cluster: &Cluster, subject: Option<&Subject>, now: u64, order: usize) -> List {
     let title = match subject {
         Some(Subject::Board(id)) => format!("TASK ON {}", cluster.board_name(id)),
@@ -182,7 +182,7 @@ pub(super) fn tasks(cluster: &Cluster, subject: Option<&Subject>, now: u64, orde
         let cells = vec![
             Cell::new(format!("{}.{}", task.name, cluster.board_name(&task.slot))),
             Cell::new(&task.state).toned(tone),
-            // Who began last comes first.
+            // Newest first.
             Cell::new(short_duration(elapsed)).weighing(-elapsed.as_secs_f64()),
             Cell::new(board),
             Cell::new(why).toned(if task.error.is_empty() { Tone::Quiet } else { Tone::Bad }),

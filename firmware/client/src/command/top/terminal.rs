@@ -1,4 +1,4 @@
-//! The terminal while it is ours: keys come as they are pressed, and all of it is drawn on.
+//! Raw mode and the alternate screen.
 
 use std::{
     io::{self, Stdout, stdout},
@@ -17,10 +17,10 @@ use ratatui_crossterm::{
 };
 use tokio::sync::mpsc;
 
-/// Keys that wait until they are heard.
+/// Capacity of the input queue.
 const KEYS_MAX: usize = 64;
 
-/// A terminal that is as it was before when this is dropped.
+/// Restores the terminal on drop.
 #[derive(Debug)]
 pub(super) struct Terminal(terminal::Terminal<CrosstermBackend<Stdout>>);
 
@@ -37,7 +37,7 @@ impl Terminal {
         opened.map(Self).inspect_err(|_| restore())
     }
 
-    /// Draws it anew; only what differs is written.
+    /// Redraws, writing only changed cells.
     pub(super) fn draw(&mut self, draw: impl FnOnce(&mut Buffer)) -> io::Result<()> {
         self.0.draw(|frame| draw(frame.buffer_mut())).map(drop)
     }
@@ -49,13 +49,13 @@ impl Drop for Terminal {
     }
 }
 
-/// Who leaves wants his terminal back, and nothing can be done if that fails.
+/// Errors are ignored because there is no way to recover.
 fn restore() {
     let _ = disable_raw_mode();
     let _ = execute!(stdout(), LeaveAlternateScreen, Show);
 }
 
-/// What a person does at the terminal. The thread waits for the next key until the program ends.
+/// Terminal input events. The reader thread blocks until the process exits.
 pub(super) fn events() -> mpsc::Receiver<io::Result<Event>> {
     let (sender, events) = mpsc::channel(KEYS_MAX);
     thread::spawn(move || {

@@ -6,7 +6,7 @@ use super::*;
 
 const NOW: u64 = 10_000_000;
 
-/// Three boards, one of them lost, with two services.
+/// Three nodes, one unreachable, and two services.
 fn home() -> Cluster {
     let board = |id: &str, name: &str, role: &str| json!({"id": id, "name": name, "role": role, "state": "ready", "availability": "active"});
     let readings = |cpu: f64, temperature: Option<f64>| {
@@ -150,7 +150,7 @@ fn keys_move_order_and_end() {
 }
 
 #[test]
-fn who_sees_no_colours_sees_what_is_wrong() {
+fn problems_are_bold_without_colours() {
     let buffer = draw(&home(), &View::default(), 100, 17);
     let row = lines(&buffer).iter().position(|line| line.contains("down")).expect("a row");
     let line = &buffer.content()[row * 100..][..100];

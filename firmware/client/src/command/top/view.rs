@@ -1,4 +1,4 @@
-//! Where a person looks: which list, which row of it, in which order. Keys change it.
+//! Focus, selection and sort order, and the keys that change them.
 
 use ratatui_crossterm::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
@@ -8,7 +8,7 @@ use super::{
     lists::{Subject, boards, services, tasks},
 };
 
-/// Rows that a page key goes.
+/// Rows moved by Page Up and Page Down.
 const PAGE: usize = 10;
 
 /// The lists, in the order they stand in.
@@ -16,7 +16,7 @@ pub(super) const BOARDS: usize = 0;
 pub(super) const SERVICES: usize = 1;
 pub(super) const TASKS: usize = 2;
 
-/// Where somebody looks.
+/// The navigation state.
 #[derive(Debug, Clone, Default)]
 pub(super) struct View {
     /// The list that keys are for.
@@ -24,7 +24,7 @@ pub(super) struct View {
     /// By which column each list is ordered.
     pub(super) orders: [usize; 3],
     marks: [Mark; 3],
-    /// Whether the tasks are those of the service, not of the board.
+    /// Whether the task list follows the selected service rather than the node.
     is_about_service: bool,
 }
 
@@ -36,7 +36,7 @@ struct Mark {
 }
 
 impl View {
-    /// What there is to see now.
+    /// Builds the visible lists.
     pub(super) fn lists(&self, cluster: &Cluster, now: u64) -> [List; 3] {
         let boards = boards(cluster, now, self.orders[BOARDS]);
         let services = services(cluster, self.orders[SERVICES]);
@@ -58,7 +58,7 @@ impl View {
         known.or_else(|| Some(mark.at.min(list.rows.len().checked_sub(1)?)))
     }
 
-    /// Does what a key says; answers whether the person goes on looking.
+    /// Handles a key. Returns `false` to quit.
     pub(super) fn press(&mut self, key: KeyEvent, lists: &[List; 3]) -> bool {
         if key.kind == KeyEventKind::Release {
             return true;

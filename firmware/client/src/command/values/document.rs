@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail};
 use bramble_api_types::document_reference::{ConfigReference, FileTarget, SecretReference};
 
-/// Permission bits of a config if nobody says otherwise; a secret's are the board's affair.
+/// The default mode of a config. The node chooses the default for secrets.
 const CONFIG_MODE: u32 = 0o444;
 
 /// Reads a secret that a container gets.

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_refused() {
+    fn invalid_mounts_are_rejected() {
         for text in [
             "type=volume,source=v",
             "type=bind,dst=/b",

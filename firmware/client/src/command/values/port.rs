@@ -8,7 +8,7 @@ pub(in crate::command) fn ports(text: &str) -> Result<Vec<Port>> {
     if text.contains('=') { Ok(vec![long(text)?]) } else { short(text) }
 }
 
-/// `*:8080->80/tcp`: the ports of a mode, `ingress` (on every board) or `host`.
+/// Formats the ports of one mode, `ingress` (every node) or `host`, as `*:8080->80/tcp`.
 pub(in crate::command) fn published(ports: &[Port], mode: &str) -> String {
     let ports = ports.iter().filter(|port| port.publish_mode == mode);
     let texts = ports
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_refused() {
+    fn invalid_ports_are_rejected() {
         for text in [
             "",
             "0:80",

@@ -16,7 +16,7 @@ use crate::{
     command::transfer::{check_output, save},
 };
 
-/// The content of a folder, without the folder.
+/// The suffix that selects a directory's contents.
 const CONTENT: &str = "/.";
 
 /// Copy files between volumes, or between a volume and this computer.
@@ -54,7 +54,7 @@ impl End {
         Self::Volume { node, volume: volume.to_owned(), path }
     }
 
-    /// Whether it means what is in a folder, and not the folder.
+    /// Whether the path selects a directory's contents rather than the directory.
     fn is_content(&self) -> bool {
         match self {
             Self::Volume { path, .. } => path.ends_with(CONTENT),
@@ -99,7 +99,7 @@ impl Copy {
     }
 }
 
-/// The files as an archive, read as the board takes it.
+/// Streams the source as an archive.
 async fn read(client: &Client, source: &End, name: Option<&str>) -> Result<Body> {
     match source {
         End::Local(path) => local::pack(path, name),
@@ -121,7 +121,7 @@ async fn download(client: &Client, source: &End, name: Option<&str>) -> Result<R
     client.open(&place.path("/archive"), &query.with_optional("name", name)).await
 }
 
-/// The folder of a volume that files go into, and the name that they get there.
+/// Returns the destination directory in the volume and any new name.
 async fn into_volume(
     client: &Client,
     place: &Place,

@@ -39,13 +39,13 @@ fn only_new_tasks_that_run_count() {
     assert!(matches!(rolling, Progress::Going { running: 2, .. }));
     let scaled_down = judge(&service(1, 2, ""), &tasks, &both);
     assert!(matches!(scaled_down, Progress::Going { .. }));
-    // The API does not count tasks on lost boards, whatever was last said of them.
+    // The API does not count tasks on unreachable nodes, whatever their last state.
     let lost = judge(&service(2, 1, ""), &tasks, &both);
     assert!(matches!(lost, Progress::Going { running: 1, .. }));
 }
 
 #[test]
-fn trouble_is_told() {
+fn task_errors_are_reported() {
     let current = BTreeSet::from(["a".to_owned()]);
     let judged = |state: &str, error: &str| {
         judge(&service(1, 0, ""), &[task("a", "running", state, error)], &current)
@@ -63,7 +63,7 @@ fn trouble_is_told() {
 }
 
 #[test]
-fn what_fails_again_and_again_is_failing_and_what_older_tasks_did_does_not_count() {
+fn only_repeated_failures_of_current_tasks_count() {
     let tasks = ["a", "b", "c"].map(|id| task(id, "shutdown", "failed", "exit 1"));
     let all = BTreeSet::from(["a", "b", "c"].map(str::to_owned));
     let failing = judge(&service(1, 0, ""), &tasks, &all);

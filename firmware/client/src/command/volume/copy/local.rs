@@ -7,7 +7,7 @@ use hyper::{Response, body::Incoming};
 
 use crate::api::Body;
 
-/// The folder that files go into, which is there then, and the name that they get in it.
+/// Returns the destination directory, created if needed, and any new name.
 pub(super) fn target(path: &Path, is_content: bool) -> Result<(PathBuf, Option<String>)> {
     if path.is_dir() {
         return Ok((path.to_owned(), None));
@@ -26,7 +26,7 @@ pub(super) fn target(path: &Path, is_content: bool) -> Result<(PathBuf, Option<S
     Ok((folder.to_owned(), Some(name.to_owned())))
 }
 
-/// Unpacks what a board sends. The files are those of whoever does it.
+/// Extracts a response. The current user owns the files.
 #[cfg(target_os = "linux")]
 pub(super) async fn unpack(response: Response<Incoming>, folder: &Path) -> Result<()> {
     use bramble_images::{Files, Unpacking};
@@ -45,7 +45,7 @@ pub(super) async fn unpack(response: Response<Incoming>, folder: &Path) -> Resul
     Ok(())
 }
 
-/// A file or folder as an archive, written while it is read.
+/// Streams a file or directory as an archive.
 #[cfg(target_os = "linux")]
 pub(super) fn pack(path: &Path, name: Option<&str>) -> Result<Body> {
     use bramble_images::Files;
@@ -74,7 +74,7 @@ pub(super) fn pack(path: &Path, name: Option<&str>) -> Result<Body> {
             None => files.pack(&inner, writer),
         };
         if let Err(error) = packed {
-            // The board sees a short archive and refuses it; here is why it is short.
+            // The node only sees a truncated archive, so print the cause here.
             eprintln!("bramble: {error}");
         }
     });
