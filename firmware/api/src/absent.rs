@@ -1,11 +1,11 @@
-//! What Docker has and Bramble has not yet: words that say what to do instead.
+//! Error responses that suggest alternatives to unimplemented Docker endpoints.
 
 use axum::http::{Method, Uri};
 use bramble_control::ControlError;
 
 use crate::error::ApiError;
 
-/// Everything that has no route.
+/// The fallback handler.
 pub(crate) async fn unknown(method: Method, uri: Uri) -> ApiError {
     let path = uri.path();
     let advice = match path.split('/').nth(1).unwrap_or_default() {

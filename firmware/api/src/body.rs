@@ -57,13 +57,13 @@ pub(crate) async fn json_within(
     })
 }
 
-/// Reads JSON as what an endpoint understands.
+/// Deserializes a request body.
 pub(crate) fn read<T: DeserializeOwned>(body: Value) -> Result<T, ControlError> {
     serde_json::from_value(body)
         .map_err(|error| ControlError::BadRequest(format!("invalid request body: {error}")))
 }
 
-/// JSON without its nulls: to Go's programs they are what is not there.
+/// Removes nulls, which Go clients use for absent fields.
 fn without_nulls(value: Value) -> Value {
     match value {
         Value::Object(entries) => {

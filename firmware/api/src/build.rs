@@ -1,4 +1,4 @@
-//! `/build`: images built on this board, by the classic builder.
+//! `/build`: local image builds with the classic builder.
 
 mod request;
 
@@ -32,11 +32,11 @@ use crate::{
     streams::{self, JSON},
 };
 
-/// What a quiet client is told if a build fails: the last that was said.
+/// How much recent output a quiet client receives if the build fails.
 const SAID_BYTES: usize = 256 << 10;
-/// What is read of a context that nobody needs.
+/// How much of a rejected request's context is drained.
 const UNREAD_BYTES: usize = 256 << 10;
-/// How long a client hears nothing.
+/// The keepalive interval.
 const SILENCE: Duration = Duration::from_secs(1);
 
 pub(crate) fn routes() -> Routes {
@@ -47,7 +47,7 @@ pub(crate) fn routes() -> Routes {
         .change("/session", post(no_buildkit))
 }
 
-/// Whoever wants BuildKit asks for this first. It then starts BuildKit in a container by itself.
+/// BuildKit clients probe this route, then fall back to starting BuildKit in a container.
 async fn no_buildkit() -> ApiError {
     ControlError::Unsupported(
         "this node has no built-in BuildKit: set DOCKER_BUILDKIT=0, or use buildx with --load"
@@ -56,8 +56,7 @@ async fn no_buildkit() -> ApiError {
     .into()
 }
 
-/// Builds an image and streams what happens, as lines of JSON. What is wrong with the request itself
-/// has a status code of its own.
+/// Builds an image and streams progress as JSON lines. An invalid request gets an error status.
 async fn build(
     State(control): State<Arc<Control>>,
     RawQuery(query): RawQuery,
@@ -68,7 +67,7 @@ async fn build(
     let asked = match request::read(query.as_deref().unwrap_or_default()) {
         Ok(asked) => asked,
         Err(error) => {
-            // A client that is still sending hears no answer.
+            // A client that is still sending does not read the response.
             let _ = axum::body::to_bytes(body, UNREAD_BYTES).await;
             return Err(error.into());
         }
@@ -89,18 +88,18 @@ async fn build(
     Ok(streams::respond(JSON, lines))
 }
 
-/// A client that listens to a build.
+/// Streams build output to a client.
 struct Listener {
     told: mpsc::Receiver<Told>,
-    /// Whether it wants to hear the image's id alone.
+    /// Whether to send only the image ID.
     is_quiet: bool,
-    /// What it was not told, in case the build fails.
+    /// Suppressed output, kept in case the build fails.
     said: String,
 }
 
 impl Listener {
-    /// The next line. While there is nothing to tell it begins with spaces: that a client has gone is only
-    /// seen when something is written to it, and some clients take an empty line for damage.
+    /// Returns the next line, or a keepalive space while idle. Only a write detects a disconnect,
+    /// and some clients reject empty lines.
     async fn next(&mut self) -> Option<String> {
         loop {
             let Ok(told) = timeout(SILENCE, self.told.recv()).await else {
@@ -128,7 +127,7 @@ impl Listener {
     }
 }
 
-/// Keeps the last of what is said.
+/// Appends output, keeping only the tail.
 fn keep(said: &mut String, text: &str) {
     said.push_str(text);
     if said.len() > SAID_BYTES {
@@ -140,7 +139,7 @@ fn keep(said: &mut String, text: &str) {
     }
 }
 
-/// Runs a build to its end. If the client goes away, that is soon.
+/// Runs a build until it finishes or the client disconnects.
 async fn run(
     control: Arc<Control>,
     build: Build,
@@ -150,7 +149,7 @@ async fn run(
 ) {
     let told = match build.run(find, output.clone()).await {
         Ok(image) => {
-            // Whoever builds an image wants to use it, on whichever board.
+            // Make the image usable on every node before reporting success.
             control.node.images_listed().await;
             if output.tell(Told::Image(image.digest)).await.is_err() {
                 return;
@@ -170,7 +169,7 @@ async fn run(
         }
         Err(error) => Told::Failure { message: chain(&error), code: error.exit_code() },
     };
-    // A client that is gone has what it wants.
+    // The client may have disconnected.
     let _ = output.tell(told).await;
 }
 
@@ -181,7 +180,7 @@ async fn prune(
 ) -> Result<Json<Value>, ApiError> {
     let filters = parameters.filters(&["until", "id"])?;
     if filters.values("id").next().is_some() {
-        // No list shows what is kept, and so nothing of it has an id that anybody could name.
+        // Cache entries are never listed, so no ID can match.
         return Ok(Json(json!({"CachesDeleted": null, "SpaceReclaimed": 0})));
     }
     let (now, soon) = (now(), Duration::from_secs(1));

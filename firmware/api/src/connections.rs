@@ -1,7 +1,7 @@
-//! Serving connections, whoever opens them: limits, and room for everybody.
+//! Serves HTTP connections with fair limits.
 //!
-//! One [`Connections`] serves what one listener accepts: the board's socket, the other boards, TLS
-//! from elsewhere. None of them can take the room of another.
+//! Each listener (the local socket, peer nodes, remote TLS) has its own [`Connections`], so none
+//! can exhaust another's capacity.
 
 mod hold;
 mod quotes;
@@ -51,29 +51,29 @@ use crate::{error::ApiError, parameters::Parameters, prefix};
 pub(crate) use self::hold::Held;
 pub use self::{hold::Hold, upload::Upload};
 
-/// How long a new connection may be silent before its first request.
+/// Timeout for a connection's first request.
 const FIRST_REQUEST: Duration = Duration::from_secs(5);
-/// How long a connection is kept for a next request, if nobody needs the room.
+/// Keep-alive timeout. Idle connections may be evicted earlier.
 const NEXT_REQUEST: Duration = Duration::from_secs(5 * 60);
 /// How long a node that forwards an upload has to read its refusal.
 const REFUSED_UPLOAD: Duration = Duration::from_secs(2);
-/// Connections that are told at a time that there is no room; more are closed without a word.
+/// Maximum concurrent over-limit responses. Further connections are closed silently.
 const REFUSALS: usize = 16;
 
-/// One type for all listeners: HTTP is compiled anew for each, at 40 kB.
+/// Type-erased, because each instantiation of the HTTP server adds 40 kB.
 type Opening = BoxFuture<'static, io::Result<Opened>>;
 
 /// How many connections there may be at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// In all.
+    /// Total connections.
     pub connections: usize,
-    /// Of one client.
+    /// Connections per client.
     pub per_client: usize,
-    /// In all that carry a stream: events, or a log that is followed. The others are for requests
-    /// that are soon answered.
+    /// Total streams, such as events or followed logs. The remainder is reserved for short
+    /// requests.
     pub streams: usize,
-    /// Of one client that carry a stream.
+    /// Streams per client.
     pub streams_per_client: usize,
 }
 
@@ -83,21 +83,21 @@ impl Default for Limits {
     }
 }
 
-/// Who opened a connection. Every answer can find it among its request's extensions.
+/// A connection's client, available in every request's extensions.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Client {
-    /// A process of this machine; 0 is one that cannot be seen from here.
+    /// A local process by PID; 0 if it is not visible from this namespace.
     Process(i32),
-    /// Another board, which passes requests on.
+    /// Another node that forwards requests.
     Board(NodeId),
-    /// Whoever was given this access to the cluster.
+    /// The holder of these client credentials.
     Access(AccessId),
-    /// A computer, by its address, or by its network where computers have addresses as they like.
+    /// A remote host, by IPv4 address or by IPv6 /64, within which hosts choose addresses freely.
     Address(IpAddr),
 }
 
 impl Client {
-    /// The computer with an address.
+    /// Identifies a client by its address.
     pub fn at(address: IpAddr) -> Self {
         Self::Address(match address.to_canonical() {
             IpAddr::V6(address) => {
@@ -111,13 +111,13 @@ impl Client {
 
 /// A connection that is open.
 pub struct Opened {
-    /// What is sent and received.
+    /// The transport.
     pub stream: BoxedStream,
-    /// Who it turned out to be.
+    /// The client, as identified by the handshake.
     pub client: Client,
-    /// What answers its requests.
+    /// The request handler.
     pub router: Router,
-    /// Returns when the client must not use it any more.
+    /// Completes when the client's authorization ends.
     pub end: BoxFuture<'static, ()>,
 }
 
@@ -132,7 +132,7 @@ impl fmt::Debug for Opened {
 pub struct Connections {
     register: Arc<Mutex<Register>>,
     refusals: Arc<Semaphore>,
-    /// Fired when each connection is to end with the answer that it waits for.
+    /// Triggers a graceful shutdown of every connection.
     rests: CancellationToken,
 }
 
@@ -143,7 +143,7 @@ impl Default for Connections {
 }
 
 impl Connections {
-    /// None yet.
+    /// Creates an empty set with these limits.
     pub fn new(limits: Limits) -> Self {
         Self {
             register: Arc::new(Mutex::new(Register::new(limits))),
@@ -152,15 +152,14 @@ impl Connections {
         }
     }
 
-    /// The same, that end with the answers they wait for once the token is fired. Whoever asks more connects
-    /// anew.
+    /// Closes each connection after its current response once `rests` is cancelled.
     #[must_use]
     pub(crate) fn until(self, rests: CancellationToken) -> Self {
         Self { rests, ..self }
     }
 
-    /// Serves a connection to its end, or until others need its room. It has its place from the call
-    /// on, so that those that came first are the first to give way.
+    /// Serves a connection until it closes or is evicted. It is registered during the call, so
+    /// eviction follows arrival order.
     pub fn serve<S>(
         &self,
         stream: S,
@@ -175,8 +174,7 @@ impl Connections {
         self.open(client, ready(Ok(opened)).boxed())
     }
 
-    /// The same for one that takes something to open, such as TLS's handshake: that is a part of the
-    /// time that it has for its first request.
+    /// Serves a connection that needs a handshake, which counts against the first-request timeout.
     pub fn open(&self, client: Client, opening: Opening) -> impl Future<Output = ()> + use<> {
         let connections = self.clone();
         let entered = self.lock().enter(client, Instant::now()).map(|(number, end)| {
@@ -211,7 +209,7 @@ impl Connections {
         }
     }
 
-    /// Says that there is no room.
+    /// Responds that the connection limit is reached.
     async fn refuse(&self, opening: Opening) {
         let Ok(_permit) = self.refusals.try_acquire() else { return };
         let service = service_fn(|_: hyper::Request<Incoming>| async {
@@ -226,7 +224,7 @@ impl Connections {
                 .await
                 .map_err(io::Error::other)
         };
-        // Whoever does not listen is not told.
+        // Best effort.
         let _ = tokio::time::timeout(FIRST_REQUEST, served).await;
     }
 
@@ -258,7 +256,7 @@ impl fmt::Debug for Place {
     }
 }
 
-/// Gives a connection's place back when it ends, however it ends.
+/// Unregisters a connection on drop.
 struct Leaving(Place);
 
 impl Drop for Leaving {
@@ -267,7 +265,7 @@ impl Drop for Leaving {
     }
 }
 
-/// Answers requests until the connection ends, or the client must not use it any more.
+/// Serves requests until the connection closes or its authorization ends.
 async fn converse(
     opened: Opened,
     place: Place,
@@ -296,7 +294,7 @@ async fn converse(
         .with_upgrades();
     let served = async {
         {
-            // It has a hold of its own, for the requests to come: it must be gone before holds are waited for.
+            // The service owns a `Hold`, so it must be dropped before waiting for the others.
             let mut served = pin!(served);
             let ended = tokio::select! {
                 ended = &mut served => ended,
@@ -307,7 +305,7 @@ async fn converse(
             };
             ended.map_err(io::Error::other)?;
         }
-        // What was taken out of HTTP keeps the connection's place to its end.
+        // A hijacked connection stays registered until it closes.
         released.await;
         Ok(())
     };
@@ -325,7 +323,7 @@ async fn silence(first: oneshot::Receiver<Infallible>) {
     }
 }
 
-/// Answers one request, and keeps the register informed until the last byte of the answer.
+/// Handles a request and tracks its activity until the response is complete.
 async fn tracked(place: Place, router: Router, request: Request) -> Result<Response, Infallible> {
     let doing = if is_stream(&request) { Doing::Streaming } else { Doing::Answering };
     if place.begin(doing).is_err() {
@@ -341,7 +339,7 @@ fn full(what: &str) -> ApiError {
     )))
 }
 
-/// Whether the answer has no end of its own.
+/// Whether the response is an open-ended stream.
 fn is_stream(request: &Request) -> bool {
     let path = request.uri().path();
     let parameters = Parameters::of(request.uri());

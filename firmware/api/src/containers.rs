@@ -1,4 +1,4 @@
-//! `/containers`: what runs on this board: containers of its own, and those of its tasks.
+//! `/containers`: this node's standalone and task containers.
 
 mod attach;
 mod change;
@@ -111,7 +111,7 @@ async fn list(
     Ok(Json(containers.map(|container| container.to_json(now)).collect()))
 }
 
-/// All containers of this board, as `docker system df` has them.
+/// This node's containers for `docker system df`.
 pub(crate) async fn disk_usage(control: &Control) -> Vec<Value> {
     let now = now();
     let mut containers = all(control);
@@ -119,7 +119,7 @@ pub(crate) async fn disk_usage(control: &Control) -> Vec<Value> {
     containers.iter().map(|container| container.to_json(now)).collect()
 }
 
-/// Adds how much room containers take.
+/// Adds each container's disk usage.
 async fn measure(control: &Control, containers: &mut [Listed]) {
     let usage = control.images.usage().await;
     for container in containers {
@@ -135,7 +135,7 @@ fn all(control: &Control) -> Vec<Listed> {
     Subject::all(control).iter().map(|subject| Listed::new(control, subject)).collect()
 }
 
-/// What events tell of a task's container: its labels, its image and its name.
+/// The event attributes of a task's container: labels, image and name.
 pub(crate) fn attributes(control: &Control, task: TaskId) -> Labels {
     let Ok(subject) = Subject::find(control, &task.to_string()) else { return Labels::new() };
     let Listed { mut labels, image, name, .. } = Listed::new(control, &subject);
@@ -143,7 +143,7 @@ pub(crate) fn attributes(control: &Control, task: TaskId) -> Labels {
     labels
 }
 
-/// How many containers of this board run, are paused, and do neither.
+/// Counts this node's running, paused and stopped containers.
 pub(crate) fn count(control: &Control) -> (usize, usize, usize) {
     let mut all: Vec<_> = control.engine.list().iter().map(|it| it.state.status()).collect();
     all.extend(control.containers.list().iter().map(|it| task_state(it).status()));

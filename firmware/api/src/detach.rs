@@ -1,27 +1,26 @@
-//! The keys by which somebody at a terminal leaves a program and lets it run.
+//! Detach keys, which leave a terminal without stopping its process.
 
 use bramble_control::ControlError;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The size of one read from a client.
 const READ_BYTES: usize = 32 * 1_024;
-/// Control and `p`, then control and `q`: what goes without saying.
+/// The default: Ctrl-P, Ctrl-Q.
 const USUAL: [u8; 2] = [0x10, 0x11];
 
-/// Looks for the keys in what is typed.
+/// Detects the detach sequence in the input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Detaching {
     keys: Vec<u8>,
-    /// How many of them were typed last. They are held back: another key shows that they were meant for
-    /// the program.
+    /// The length of the matched prefix, which is withheld until the match fails.
     typed: usize,
 }
 
 impl Detaching {
-    /// Reads the keys as people write them: `ctrl-p,ctrl-q`, or `q`. Nothing is the usual ones.
+    /// Parses a sequence such as `ctrl-p,ctrl-q` or `q`. An empty string selects the default.
     ///
     /// # Errors
-    /// If there is no such key.
+    /// If a key is invalid.
     pub(crate) fn parse(text: &str) -> Result<Self, ControlError> {
         let key = |word: &str| match *word.as_bytes() {
             [key] => Some(key),
@@ -38,7 +37,7 @@ impl Detaching {
         Ok(Self { keys: keys.ok_or_else(invalid)?, typed: 0 })
     }
 
-    /// What of this is for the program; `None` if whoever types leaves.
+    /// Returns the bytes to forward; `None` if the client detaches.
     pub(crate) fn pass(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
         let mut passed = Vec::with_capacity(bytes.len() + self.typed);
         for byte in bytes {
@@ -83,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_types_the_keys_leaves_and_all_else_arrives() {
+    fn detach_keys_detach_and_other_input_is_forwarded() {
         let mut usual = Detaching::parse("").expect("the usual ones");
         assert_eq!(usual, Detaching::parse("ctrl-p,ctrl-q").expect("the same"));
         assert_eq!(usual.pass(b"ls\x10").as_deref(), Some(&b"ls"[..]), "one is held back");

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_that_was_lost_says_that_the_change_may_still_be_made() {
+    fn a_lost_response_reports_an_uncertain_outcome() {
         let lost = |may_apply| ProposeError::NoQuorum { reachable: 1, managers: 3, may_apply };
         let (error, certain) = (ApiError::from(lost(true)), ApiError::from(lost(false)));
         assert!(error.0.to_string().starts_with("The swarm does not have a leader."), "{error:?}");

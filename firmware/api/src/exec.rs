@@ -1,6 +1,6 @@
-//! `/exec`: further programs in containers that run.
+//! `/exec`: additional processes in running containers.
 //!
-//! The id of an exec begins with that of its board, so that any board can pass on what is about it.
+//! An exec ID starts with its node's ID, so any node can forward requests for it.
 
 mod conversation;
 
@@ -38,7 +38,7 @@ use crate::{
     websocket,
 };
 
-/// Bytes that wait between an exec and its client.
+/// The buffer size between an exec and its client.
 const WAITING: usize = 64 * 1_024;
 
 pub(crate) fn routes() -> Routes {
@@ -91,8 +91,8 @@ async fn start(
     Ok(hijack(request, Shape::of(asked.tty), |line| join(line, far)))
 }
 
-/// `GET /bramble/exec/{id}/ws`: the same for browsers. When the client goes, the terminal is hung up: nobody
-/// types `exit` before he closes a tab.
+/// `GET /bramble/exec/{id}/ws`: starts an exec for a browser. A disconnect hangs up the terminal,
+/// because users close tabs without typing `exit`.
 async fn start_by_websocket(
     State(control): State<Arc<Control>>,
     Path(id): Path<String>,
@@ -100,7 +100,7 @@ async fn start_by_websocket(
 ) -> Result<Response, ApiError> {
     let (exec, run) = exec::claim(&control, &id)?;
     websocket::answer(request, move |line| async move {
-        // A start is not broken off half-way.
+        // Spawned so that a disconnect cannot cancel the start halfway.
         let launching =
             bramble_threads::spawn(async move { (launch(&control, &exec, run).await, exec) });
         if let Ok((launched, exec)) = launching.await {
@@ -110,7 +110,7 @@ async fn start_by_websocket(
     .map_err(ApiError)
 }
 
-/// Joins an exec and its client, who also hears why it cannot run.
+/// Connects an exec to its client, or sends the start error.
 async fn attend(
     launched: Result<Streams, String>,
     exec: Arc<Exec>,
@@ -122,7 +122,7 @@ async fn attend(
         Err(reason) => {
             let line = format!("{reason}\r\n").into_bytes();
             let line = if is_framed { frame(Channel::Stdout, &line) } else { line };
-            // Whoever does not listen is not told.
+            // Best effort.
             let _ = client.write_all(&line).await;
         }
     }

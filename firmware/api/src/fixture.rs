@@ -1,4 +1,4 @@
-//! A cluster and boards in memory, for tests: commands apply at once, streams are pipes.
+//! An in-memory cluster for tests: commands apply immediately and streams are pipes.
 
 mod addresses;
 mod board;
@@ -51,10 +51,10 @@ pub use self::{
     client::{Answer, Client, Following},
 };
 
-/// Bytes that a pipe between two boards holds.
+/// The buffer size of a pipe between nodes.
 const PIPE_BYTES: usize = 64 * 1_024;
 
-/// The digest of the image that the first board holds.
+/// The digest of the first node's image.
 pub fn whoami() -> Digest {
     Digest::from_bytes([0xaa; 32])
 }
@@ -68,22 +68,22 @@ pub fn unique(text: &str) -> &'static str {
     ["shop", "laptop", "desktop"].into_iter().fold(text.to_owned(), rename).leak()
 }
 
-/// What all boards agree on, and who leads.
+/// The shared cluster state and leadership.
 pub struct World {
-    /// How many milliseconds passed since it was founded, with the year 2026.
+    /// Milliseconds since bootstrap at the start of 2026.
     passed: AtomicU64,
     pub states: watch::Sender<Arc<ClusterState>>,
     leader: Mutex<Option<u8>>,
     boards: Mutex<BTreeMap<u8, Router>>,
     apis: Mutex<BTreeMap<u8, Arc<Control>>>,
     leaderships: Mutex<BTreeMap<u8, watch::Sender<Leadership>>>,
-    /// How often a board looked who leads.
+    /// The number of leader lookups.
     looks: AtomicUsize,
-    /// Fired when a board was dialled that is not there.
+    /// Notified when an unreachable node is dialled.
     in_vain: Notify,
-    /// What serves the connections between boards, and at which board.
+    /// The tasks that serve peer connections, with their nodes.
     served: Mutex<Vec<(NodeId, tokio::task::JoinHandle<()>)>>,
-    /// The images of all boards.
+    /// The shared image store.
     images: ImageStore,
     folder: TempDir,
     /// Routes of other crates.
@@ -91,7 +91,7 @@ pub struct World {
 }
 
 impl World {
-    /// Boards 1 to `count`, all managers and ready, led by the first, which holds `whoami`.
+    /// Creates ready managers 1 to `count`. The first is the leader and has `whoami`.
     pub fn new(count: u8) -> Arc<Self> {
         Self::with_routes(count, &[])
     }
@@ -137,7 +137,7 @@ impl World {
         world
     }
 
-    /// Boards that have a disk each, and nothing on it.
+    /// Creates nodes that each have an empty image store.
     pub fn with_disks(count: u8) -> (Arc<Self>, Vec<TempDir>) {
         let world = Self::new(count);
         let folders = world.give_disks(count);
@@ -187,7 +187,7 @@ impl World {
         Arc::clone(&self.states.borrow())
     }
 
-    /// Puts a board into service, in place of the one with its number.
+    /// Adds a node, replacing any with the same number.
     pub fn add_board(self: &Arc<Self>, number: u8, mut board: FakeBoard) {
         board.states = Some(self.states.subscribe());
         let leadership = watch::Sender::new(Leadership::default());
@@ -236,7 +236,7 @@ impl World {
         self.lead(leader);
     }
 
-    /// Makes a board the leader; `None` takes the quorum away.
+    /// Sets the leader; `None` simulates quorum loss.
     pub fn lead(&self, leader: Option<u8>) {
         *self.leader.lock().expect("a lock") = leader;
         let leaderships = self.leaderships.lock().expect("a lock");
@@ -252,7 +252,7 @@ impl World {
                 reachable: if leader.is_some() { voters.clone() } else { alone },
                 former_leader: None,
                 since: Timestamp::default(),
-                // So long ago that it is no election.
+                // Long enough ago not to look like an election.
                 quorum_lost: leader.is_none().then(|| Instant::now() - Duration::from_secs(2)),
             });
         }
@@ -306,7 +306,7 @@ impl World {
         }
     }
 
-    /// Connects to a board's API.
+    /// Connects to a node's API.
     pub fn dial(&self, node: NodeId) -> io::Result<BoxedStream> {
         let boards = self.boards.lock().expect("a lock");
         let found = boards.iter().find(|(number, _)| node_id(**number) == node);
@@ -321,7 +321,7 @@ impl World {
         Ok(Box::new(near))
     }
 
-    /// Connects to a board's images.
+    /// Connects to a node's blob server.
     fn ask_for_blobs(&self, node: NodeId) -> io::Result<BoxedStream> {
         let apis = self.apis.lock().expect("a lock");
         let found = apis.iter().find(|(number, _)| node_id(**number) == node);
@@ -332,39 +332,39 @@ impl World {
         Ok(Box::new(near))
     }
 
-    /// Returns when a board was dialled that is not there.
+    /// Waits until an unreachable node is dialled.
     pub async fn dialled_in_vain(&self) {
         self.in_vain.notified().await;
     }
 
-    /// How often boards looked who leads.
+    /// The number of leader lookups.
     pub fn looks(&self) -> usize {
         self.looks.load(Ordering::Relaxed)
     }
 
-    /// Takes a board off the network.
+    /// Disconnects a node.
     pub fn cut(&self, number: u8) {
         self.boards.lock().expect("a lock").remove(&number);
         let served = self.served.lock().expect("a lock");
         served.iter().filter(|(at, _)| *at == node_id(number)).for_each(|(_, it)| it.abort());
     }
 
-    /// A board's API.
+    /// A client for a node's API.
     pub fn board(&self, number: u8) -> Client {
         Client::new(self.router(number))
     }
 
-    /// What answers a board's requests.
+    /// A node's router.
     pub fn router(&self, number: u8) -> Router {
         self.boards.lock().expect("a lock")[&number].clone()
     }
 
-    /// What a board's routes use.
+    /// A node's control context.
     pub fn control(&self, number: u8) -> Arc<Control> {
         Arc::clone(&self.apis.lock().expect("a lock")[&number])
     }
 
-    /// Gives a service's slot a task that runs on a board.
+    /// Creates a running task for a service's slot on a node.
     pub fn run_task(&self, service: ServiceId, slot: u32, number: u8) -> TaskId {
         let state = self.state();
         let id = TaskId::derive(service, u128::from(slot), state.version().0);
@@ -385,7 +385,7 @@ impl World {
         id
     }
 
-    /// Says where a task is.
+    /// Reports a task's state.
     pub fn report(&self, id: TaskId, number: u8, state: TaskState) {
         let status = TaskStatus { state, pid: Some(42), ..TaskStatus::default() };
         let reports = vec![TaskReport { id, status }];
@@ -408,7 +408,7 @@ fn founded() -> ClusterObject {
     }
 }
 
-/// The image that the first board holds.
+/// The first node's image.
 pub fn image() -> Image {
     Image {
         digest: whoami(),

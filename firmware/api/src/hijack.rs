@@ -1,8 +1,8 @@
-//! Taking a connection out of HTTP, for conversations both ways: terminals, attachments, execs.
+//! HTTP connection hijacking for attach and exec streams.
 //!
-//! A client asks for it by `Connection: Upgrade` and gets `101`; from there on the connection is the
-//! conversation's. One that does not ask gets the same as the body of an ordinary answer, and its own
-//! body is what it says. The connection keeps its place among the others, as a stream (`connections`).
+//! A client that sends `Connection: Upgrade` gets `101` and a raw bidirectional stream. Other
+//! clients use the request and response bodies. Either way the connection counts as a stream in
+//! `connections`.
 
 use std::future::pending;
 
@@ -24,27 +24,27 @@ use crate::{
     error::ApiError,
 };
 
-/// Bytes that wait between a conversation and a client that did not ask for an upgrade.
+/// The buffer size for clients that do not upgrade.
 const WAITING: usize = 64 * 1024;
 
-/// What an answer says of how the conversation goes.
+/// The response headers that negotiate the upgrade.
 const AGREED: [HeaderName; 3] =
     [header::UPGRADE, header::SEC_WEBSOCKET_ACCEPT, header::SEC_WEBSOCKET_PROTOCOL];
 
-/// What a conversation is led by. Dropping it hangs up.
+/// A hijacked stream. Dropping it closes the connection.
 pub(crate) type Line = Box<dyn Duplex>;
 
-/// Both ways.
+/// A bidirectional stream.
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
 
-/// How the client is to read what comes.
+/// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
-    /// As it is: a terminal's.
+    /// Unframed terminal output.
     Raw,
-    /// In frames that say which stream each part is of (`frames`).
+    /// Multiplexed frames (`frames`).
     Framed,
 }
 
@@ -67,8 +67,7 @@ impl Shape {
     }
 }
 
-/// Answers a request as another board did whose connection was taken out of HTTP, too: what the client
-/// says goes there, and back.
+/// Proxies another node's hijacked connection to the client.
 pub(crate) async fn pass_on(request: Request, mut answer: Response<Incoming>) -> Response {
     let content_type = answer.headers().get(header::CONTENT_TYPE);
     let shape = Shape::of(content_type.is_some_and(|it| it == Shape::Raw.content_type()));
@@ -86,8 +85,7 @@ pub(crate) async fn pass_on(request: Request, mut answer: Response<Incoming>) ->
     }
 }
 
-/// Passes on what a client and whom it talks to say, until the latter has said all. The client may have
-/// said all before: then it listens on.
+/// Copies both ways until the server closes. The client may half-close earlier.
 pub(crate) async fn join<C, S>(client: C, server: S)
 where
     C: AsyncRead + AsyncWrite,
@@ -96,7 +94,7 @@ where
     let (mut from_client, mut to_client) = split(client);
     let (mut from_server, mut to_server) = split(server);
     let asking = async {
-        // Whoever breaks off has said all, too.
+        // Treat an error as end of input.
         let _ = copy(&mut from_client, &mut to_server).await;
         let _ = to_server.shutdown().await;
         pending().await
@@ -111,7 +109,7 @@ where
     }
 }
 
-/// Answers a request by a conversation, which begins when the client has the answer's head.
+/// Hijacks the connection and runs `converse` after the response headers are sent.
 pub(crate) fn hijack<F>(
     mut request: Request,
     shape: Shape,
@@ -151,7 +149,7 @@ where
         let conversation = async {
             match upgraded.await {
                 Ok(stream) => {
-                    // The end of the answer's head looked like the end of its use.
+                    // Completing the response marked the connection idle.
                     hold.iter().for_each(Hold::note);
                     converse(Box::new(Held { stream: TokioIo::new(stream), hold })).await;
                 }

@@ -50,7 +50,7 @@ mod tests {
 
     /// The change itself may have caused the handover, by filling the leader's disk.
     #[tokio::test]
-    async fn a_leader_that_hands_over_has_a_moment_to_answer_what_it_was_asked() {
+    async fn a_deposed_leader_has_a_grace_period_to_respond() {
         let (world, asked) = (World::new(3), Instant::now());
         world.lead(Some(3));
         leader::until_deposed(&world.control(2), node_id(1)).await;

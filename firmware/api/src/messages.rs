@@ -1,4 +1,4 @@
-//! Answers that tell how something goes on, as lines of JSON.
+//! Progress responses as JSON lines.
 
 use axum::response::Response;
 use bramble_api_types::system::StreamMessage;
@@ -12,31 +12,31 @@ use crate::streams::{self, JSON};
 /// Messages that may wait for the client to read them.
 const MESSAGES: usize = 256;
 
-/// Tells a client how something goes on.
+/// Sends progress messages to a client.
 #[derive(Debug, Clone)]
 pub(crate) struct Messages(mpsc::Sender<Result<Vec<Value>, ControlError>>);
 
 impl Messages {
-    /// Tells a step. Whoever listens slowly misses steps, not the outcome.
+    /// Sends a progress message. A slow client may miss these, but never the result.
     pub(crate) fn tell(&self, message: Value) {
         let _ = self.0.try_send(Ok(vec![message]));
     }
 
-    /// Waits until nobody listens any more.
+    /// Waits until the client disconnects.
     pub(crate) async fn gone(&self) {
         self.0.closed().await;
     }
 }
 
-/// Tells that it failed, and why.
+/// An error message in Docker's format.
 pub(crate) fn failure(reason: &str) -> Value {
     let mut message = json!(StreamMessage { stream: None, error: Some(reason.to_owned()) });
     message["errorDetail"] = json!({"message": reason});
     message
 }
 
-/// Does something that takes long, and answers with what is told meanwhile and at the end. The answer
-/// begins with the first message, so that what fails at once has a status code of its own.
+/// Runs a long operation and streams its progress and result. The headers wait for the first
+/// message, so an immediate failure gets an error status.
 pub(crate) async fn answer<F>(act: impl FnOnce(Messages) -> F) -> Result<Response, ControlError>
 where
     F: Future<Output = Result<Vec<Value>, ControlError>> + Send + 'static,

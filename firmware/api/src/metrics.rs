@@ -21,10 +21,10 @@ use crate::{
     routes::{Routes, Target},
 };
 
-/// The port at which computers with an access find a board, if the request does not tell another.
+/// The remote API port, used if the request specifies none.
 const PORT: u16 = 2376;
 
-/// What stands before the API's paths where a request came in.
+/// The path prefix under which the API was reached.
 #[derive(Debug, Clone, Copy)]
 pub struct Prefix(pub &'static str);
 
@@ -80,8 +80,8 @@ async fn of_containers(control: &Control) -> Vec<Metric> {
     metrics
 }
 
-/// `GET /metrics/targets`: the boards, as Prometheus wants them told (`http_sd_configs`). They are found where
-/// this one was: by the same port and path.
+/// `GET /metrics/targets`: the nodes for Prometheus's `http_sd_configs`, with the same port and
+/// path prefix as this request.
 async fn targets(
     State(control): State<Arc<Control>>,
     prefix: Option<Extension<Prefix>>,

@@ -1,5 +1,4 @@
-//! `/bramble/os` and `/bramble/power`: the operating system and the power of this board, or of
-//! another one by `?node=`.
+//! `/bramble/os` and `/bramble/power`: OS and power control for this node or the one in `?node=`.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -57,7 +56,7 @@ async fn try_once(State(control): State<Arc<Control>>) -> Result<StatusCode, Api
     Ok(StatusCode::ACCEPTED)
 }
 
-/// `POST /bramble/os/commit`: keeps what runs on trial without waiting until it has proven healthy.
+/// `POST /bramble/os/commit`: commits a trial boot without waiting for it to prove healthy.
 async fn commit(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
     control.system.commit().await?;
     Ok(StatusCode::OK)

@@ -1,4 +1,4 @@
-//! `/bramble/board` and `/bramble/cluster`: Bramble's own view of a board and of the whole.
+//! `/bramble/board` and `/bramble/cluster`: node and cluster overviews.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,9 +33,9 @@ use crate::{
     streams::{self, NDJSON},
 };
 
-/// Between two messages of the live stream: a person sees no more.
+/// The minimum interval between messages; faster updates are not perceptible.
 const LIVE_EVERY: Duration = Duration::from_millis(100);
-/// For so long nothing needs to happen before the live stream repeats itself, so that ages grow.
+/// The maximum interval between messages, which keeps ages current.
 const LIVE_AT_LEAST: Duration = Duration::from_secs(1);
 
 pub(crate) fn routes() -> Routes {
@@ -48,7 +48,7 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/vitals", get(vitals))
 }
 
-/// `GET /bramble/board`: this board and the cluster as it sees it, whoever leads.
+/// `GET /bramble/board`: this node and its local view of the cluster.
 async fn board(State(control): State<Arc<Control>>) -> Json<NodeReport> {
     let (running, paused, stopped) = containers::count(&control);
     let containers = running + paused + stopped;
@@ -91,7 +91,7 @@ async fn cluster(State(control): State<Arc<Control>>) -> Json<ClusterOverview> {
     Json(overview(&control))
 }
 
-/// The cluster at a glance: who leads, which boards are there, how many tasks run.
+/// Summarizes the leader, nodes and running tasks.
 fn overview(control: &Control) -> ClusterOverview {
     let state = control.cluster.state();
     let vitals = (control.cluster.vitals)();
@@ -133,7 +133,7 @@ fn overview(control: &Control) -> ClusterOverview {
     }
 }
 
-/// `GET /bramble/state`: every object there is, in Docker's words.
+/// `GET /bramble/state`: all objects in Docker's format.
 async fn state(State(control): State<Arc<Control>>) -> Response {
     bramble_threads::blocking(move || everything(&control).into_response()).await
 }
@@ -159,7 +159,7 @@ fn everything(control: &Control) -> Json<Value> {
     }))
 }
 
-/// `GET /bramble/vitals`: what the boards' sensors say, by node.
+/// `GET /bramble/vitals`: sensor readings by node.
 async fn vitals(State(control): State<Arc<Control>>) -> Json<BTreeMap<String, Readings>> {
     let vitals = (control.cluster.vitals)();
     Json(vitals.iter().map(|(node, vitals)| (node.to_string(), readings(vitals))).collect())

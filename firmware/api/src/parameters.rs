@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_may_be_said_by_how_long_ago_they_were() {
+    fn timestamps_may_be_relative() {
         let now = Timestamp::from_millis(7_200_000);
         let moment = |text| moment("until", text, now).ok().map(Timestamp::as_millis);
         assert_eq!(moment("1h30m"), Some(1_800_000));

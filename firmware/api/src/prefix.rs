@@ -3,12 +3,12 @@
 use axum::{extract::Request, http::Uri};
 use bramble_control::ControlError;
 
-/// The newest version of the Docker Engine API whose shapes these are.
+/// The newest supported Docker Engine API version.
 pub(crate) const API_VERSION: &str = "1.47";
-/// The oldest version whose clients are understood.
+/// The oldest supported API version.
 pub(crate) const MIN_API_VERSION: &str = "1.24";
 
-/// Takes the version off a request's path, if it is one that is spoken here.
+/// Strips a supported version prefix from the request path.
 pub(crate) fn strip(mut request: Request) -> Result<Request, ControlError> {
     let Some((version, rest)) = split(request.uri().path()) else { return Ok(request) };
     let (asked, newest, oldest) = (number(version), number(API_VERSION), number(MIN_API_VERSION));

@@ -1,4 +1,4 @@
-//! Serving computers that are no boards: TLS, and the certificate of an access on their side.
+//! The remote API, over TLS with client certificates.
 
 use std::{convert::Infallible, io, sync::Arc};
 
@@ -26,14 +26,14 @@ use crate::{
     tls,
 };
 
-/// The API as computers that are no boards reach it.
+/// The remote API server.
 #[derive(Clone)]
 pub struct Remote {
     acceptor: TlsAcceptor,
     maps: watch::Receiver<Arc<NetworkMap>>,
     clock: Clock,
     router: Router,
-    /// The same for those who may only read.
+    /// The router for read-only clients.
     read_only: Router,
     metrics_only: Router,
 }
@@ -45,8 +45,8 @@ impl std::fmt::Debug for Remote {
 }
 
 impl Remote {
-    /// Serves by a configuration from [`bramble_peering::access::server_config`]; the map says which
-    /// accesses there are.
+    /// Takes a configuration from [`bramble_peering::access::server_config`]. The network map lists
+    /// the valid credentials.
     pub fn new(
         config: Arc<ServerConfig>,
         maps: watch::Receiver<Arc<NetworkMap>>,
@@ -71,10 +71,10 @@ impl Remote {
         }
     }
 
-    /// Lets a computer in that has an access, until that ends.
+    /// Authenticates a client for as long as its credentials are valid.
     async fn admit(self, stream: TcpStream) -> io::Result<Opened> {
         let stream = self.acceptor.accept(stream).await?;
-        // It was there a moment ago, during the handshake.
+        // The credentials may have been revoked since the handshake.
         let unknown = || io::Error::other("unknown client credential");
         let (access, end) =
             any_credentials(&stream, &self.maps, &self.clock).ok_or_else(unknown)?;
@@ -131,7 +131,7 @@ pub async fn restrict_to_metrics(request: Request) -> Result<Request, ApiError> 
     Err(ControlError::Refused { status: StatusCode::FORBIDDEN, message }.into())
 }
 
-/// Returns when an access is withdrawn, or has run out.
+/// Waits until the credentials are revoked or expire.
 async fn ended(
     certificate: AccessCertificate,
     mut maps: watch::Receiver<Arc<NetworkMap>>,

@@ -1,4 +1,4 @@
-//! The socket of this board.
+//! The node's Unix socket.
 
 use std::{
     convert::Infallible,
@@ -53,8 +53,8 @@ pub struct Socket {
 }
 
 impl Socket {
-    /// Listens at a path. What a dead daemon left there is removed; a living one is not disturbed. If this
-    /// process inherited the listener from the supervisor or the previous daemon, it uses that.
+    /// Listens at a path, replacing a stale socket but not a live one. Reuses a listener inherited
+    /// from the supervisor or the previous daemon.
     pub async fn bind(path: &Path) -> Result<Self, ServeError> {
         let listen = |source| ServeError::Listen { path: path.to_owned(), source };
         if let Some(listener) = inherited(path) {
@@ -88,7 +88,7 @@ impl Socket {
         })
     }
 
-    /// Serves every connection, until the returned future is dropped or the socket rests.
+    /// Serves connections until the future is dropped or `rest` is called.
     pub async fn serve(&self, router: Router) -> Infallible {
         let connections = Connections::default().until(self.rests.clone());
         loop {
@@ -113,7 +113,7 @@ impl Socket {
         }
     }
 
-    /// From now on whoever connects waits, for the process that gets the [`Self::listener`].
+    /// Stops accepting. New connections queue for the process that inherits the [`Self::listener`].
     pub fn rest(&self) {
         self.rests.cancel();
     }
@@ -131,7 +131,7 @@ impl Socket {
 impl Drop for Socket {
     fn drop(&mut self) {
         if !self.rests.is_cancelled() && !self.is_inherited {
-            // Gone already is as good.
+            // The file may already be gone.
             let _ = std::fs::remove_file(&self.path);
         }
     }

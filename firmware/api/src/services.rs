@@ -67,7 +67,7 @@ async fn list(
     Ok(([(header::CONTENT_TYPE, "application/json")], list))
 }
 
-/// Writes a service into a list. What its tasks do changes often, and so does what a job says of them.
+/// Appends a service to a list. Task counts and job status change frequently.
 fn write(
     control: &Control,
     state: &ClusterState,

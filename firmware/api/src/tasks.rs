@@ -79,7 +79,7 @@ fn is_admitted(state: &ClusterState, filters: &Filters, task: &bramble_cluster::
 fn is_up_to_date(service: &Service, task: &bramble_cluster::Task) -> bool {
     let wanted = &service.spec.task;
     let runs_the_same = || {
-        // Where else it might go is no reason to start it anew.
+        // A placement change alone does not require a restart.
         let placement = wanted.placement.clone();
         TaskSpec { placement, ..TaskSpec::clone(&task.spec) } == **wanted
     };

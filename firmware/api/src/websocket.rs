@@ -124,7 +124,7 @@ mod tests {
     const FIN: u8 = 0x80;
     const CLOSE_NORMAL: [u8; 2] = [0x03, 0xe8];
 
-    /// Says again what it hears, until nothing comes.
+    /// Echoes input until end of file.
     async fn echo(request: Request) -> Result<Response, crate::ApiError> {
         Ok(answer(request, |line| async move {
             let (mut heard, mut said) = split(line);
@@ -149,7 +149,7 @@ mod tests {
         (near, String::from_utf8(head).unwrap().to_lowercase())
     }
 
-    /// What a client sends: all of it masked.
+    /// Builds a masked client frame.
     fn masked(kind: u8, content: &[u8]) -> Vec<u8> {
         let mask = [1, 2, 3, 4_u8];
         let length = u8::try_from(content.len()).expect("a short message");
@@ -164,10 +164,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_is_heard_and_answered_until_it_says_goodbye() {
+    async fn messages_are_echoed_until_the_client_closes() {
         let (mut client, head) = connect().await;
         assert!(head.starts_with("http/1.1 101 "), "{head}");
-        // The answer to this key stands in the standard.
+        // The example from RFC 6455.
         assert!(head.contains("sec-websocket-accept: s3pplmbitxaq9kygzzhzrbk+xoo=\r\n"), "{head}");
         assert!(head.contains("sec-websocket-protocol: chat\r\n"), "{head}");
         client.write_all(&masked(TEXT, b"hello")).await.unwrap();
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_not_masked_ends_the_connection() {
+    async fn an_unmasked_frame_closes_the_connection() {
         let (mut client, _) = connect().await;
         client.write_all(&[FIN | TEXT, 2, b'h', b'i']).await.unwrap();
         assert_eq!(client.read(&mut [0]).await.unwrap(), 0);

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::fixture::{World, create, web};
 
 #[tokio::test]
-async fn an_access_is_given_listed_and_withdrawn_from_any_board() {
+async fn credentials_are_issued_listed_and_revoked_on_any_node() {
     let world = World::new(3);
     let board = world.board(2);
     let wanted = json!({"name": "laptop", "is_read_only": true, "days": 7});
@@ -30,7 +30,7 @@ async fn an_access_is_given_listed_and_withdrawn_from_any_board() {
 }
 
 #[tokio::test]
-async fn an_access_without_a_name_or_an_end_is_refused() {
+async fn credentials_need_a_valid_name_and_lifetime() {
     let world = World::new(1);
     for (name, days) in [("", 7), ("my laptop", 7), ("laptop", 0), ("laptop", 100_000)] {
         let wanted = json!({"name": name, "is_read_only": false, "days": days});
@@ -39,7 +39,7 @@ async fn an_access_without_a_name_or_an_end_is_refused() {
 }
 
 #[tokio::test]
-async fn any_board_issues_a_bundle() {
+async fn any_node_issues_a_bundle() {
     let world = World::new(3);
     for number in [1, 3] {
         let name = format!("laptop-{number}");
@@ -52,7 +52,7 @@ async fn any_board_issues_a_bundle() {
 }
 
 #[tokio::test]
-async fn who_may_only_read_reads_and_changes_nothing() {
+async fn read_only_clients_cannot_make_changes() {
     let world = World::new(3);
     create(&world.board(1), &web()).await;
     for number in 1..=3 {

@@ -1,9 +1,9 @@
-//! The tokens of accesses: for programs that show no certificate, and for browsers.
+//! Bearer tokens, for browsers and clients without a certificate.
 
 use axum::http::{HeaderMap, header};
 use base64::{Engine, engine::general_purpose::STANDARD};
 
-/// The token in a request: `Bearer …`, or the password of `Basic …` by whatever name.
+/// Extracts a `Bearer` token, or a `Basic` password with any user name.
 pub fn bearer_token(headers: &HeaderMap) -> Option<String> {
     let (scheme, value) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     if scheme.eq_ignore_ascii_case("bearer") {
@@ -31,7 +31,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_said_as_a_password_or_by_itself() {
+    fn a_token_is_accepted_as_basic_or_bearer_auth() {
         // laptop:secret
         let by_password = headers("Basic bGFwdG9wOnNlY3JldA==");
         assert_eq!(bearer_token(&by_password).as_deref(), Some("secret"));
@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_its_accesss_while_that_lasts() {
+    fn a_token_is_valid_until_its_credentials_expire() {
         let mut old = access(2, "old", false);
         old.expires_at = Timestamp::from_millis(5);
         let none = Access { token: None, ..access(3, "", false) };

@@ -1,4 +1,4 @@
-//! What a client asks for behind the `?` of `/build`.
+//! The query parameters of `/build`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,18 +10,18 @@ use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::parameters::is_true;
 
-/// What says nothing here: how the client shows it, and what is always so.
+/// Parameters that affect only the client or request fixed behaviour.
 const IGNORED: [&str; 6] = ["version", "rm", "forcerm", "buildid", "session", "isolation"];
-/// What may be said several times.
+/// Repeatable parameters.
 const MANY: [&str; 2] = ["t", "extrahosts"];
 /// A request of the classic builder.
 const CLASSIC: &str = "1";
 
-/// What is asked for.
+/// A parsed build request.
 #[derive(Debug)]
 pub(super) struct Asked {
     pub(super) request: BuildRequest,
-    /// Whether the client wants to hear the image's id alone.
+    /// Whether to send only the image ID.
     pub(super) is_quiet: bool,
 }
 
@@ -33,7 +33,7 @@ struct AskedUlimit {
     hard: i64,
 }
 
-/// Reads all parameters. What is asked for and not known is refused.
+/// Parses the parameters and rejects unknown ones that are set.
 pub(super) fn read(query: &str) -> Result<Asked, ControlError> {
     let mut asked = Asked { request: BuildRequest::default(), is_quiet: false };
     let (mut quota, mut period) = (0, 100_000);
@@ -42,7 +42,7 @@ pub(super) fn read(query: &str) -> Result<Asked, ControlError> {
         if value.is_empty() || (name != "version" && IGNORED.contains(&&*name)) {
             continue;
         }
-        // Of what is said twice the first counts, as with Docker: its Python SDK says the file twice.
+        // The first duplicate wins, as in Docker, whose Python SDK sends the Dockerfile name twice.
         if !MANY.contains(&&*name) && !said.insert(name.clone()) {
             continue;
         }
@@ -71,7 +71,7 @@ fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), C
     let ResourceLimits { limit_memory_bytes, .. } = resources;
     match name {
         "dockerfile" => value.clone_into(&mut request.dockerfile),
-        // What was sent, by its older name.
+        // The legacy name for an uploaded context.
         "remote" if value == "client-session" => {}
         "remote" => value.clone_into(&mut request.remote),
         "t" => {

@@ -53,7 +53,7 @@ async fn an_image_is_built_named_and_found_again() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-async fn a_build_stands_on_what_only_another_board_has() {
+async fn a_build_uses_a_base_image_from_another_node() {
     let (world, _folders) = World::with_disks(3);
     let file = context(&[("Dockerfile", "FROM scratch\nENV A=1\n")]);
     assert_eq!(world.board(1).send("POST", "/build?t=base", file).await.status, 200);
@@ -70,7 +70,7 @@ async fn a_build_stands_on_what_only_another_board_has() {
     // As containers do.
     assert!(bring(&world.control(3), "app").await.is_some());
     assert_eq!(world.board(3).get("/images/app/json?node=board3").await.status, 200);
-    // What is called so on another board since is what is meant; what was built here is, too.
+    // A tag moved on another node replaces a fetched copy, but not a locally built image.
     let file = context(&[("Dockerfile", "FROM scratch\nENV A=2\n")]);
     assert_eq!(world.board(1).send("POST", "/build?t=base", file).await.status, 200);
     let newer = bring(&world.control(1), "base").await;
@@ -81,7 +81,7 @@ async fn a_build_stands_on_what_only_another_board_has() {
     assert_eq!(bring(&world.control(1), "base").await, newer);
 }
 
-/// Serves files by their paths to whoever asks for one.
+/// Serves files over HTTP.
 async fn serve(files: &'static [(&str, &[(&str, &str)])]) -> std::net::SocketAddr {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -108,7 +108,7 @@ async fn serve(files: &'static [(&str, &[(&str, &str)])]) -> std::net::SocketAdd
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-async fn a_context_is_fetched_from_where_it_is() {
+async fn a_remote_context_is_fetched() {
     let world = World::new(1);
     let address = serve(&[
         ("/file", &[("", "FROM scratch\nLABEL of=file\n")]),
@@ -144,7 +144,7 @@ async fn a_context_is_fetched_from_where_it_is() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-async fn what_cannot_be_built_is_refused_in_words() {
+async fn invalid_builds_are_rejected_with_a_reason() {
     let world = World::new(1);
     let board = world.board(1);
     for (query, files, status, reason) in [

@@ -1,5 +1,5 @@
-//! A connection's place, held by what was taken out of HTTP: terminals, and other conversations both
-//! ways. They count as streams, and end when the client must not use the connection any more.
+//! Keeps hijacked connections, such as terminals, registered. They count as streams and close when
+//! the client's authorization ends.
 
 use std::{
     convert::Infallible,
@@ -16,12 +16,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{Place, register::Doing};
 
-/// Holds a connection's place. Every request finds one among its extensions.
+/// Keeps a connection registered. Available in every request's extensions.
 #[derive(Clone)]
 pub struct Hold {
     place: Place,
     end: CancellationToken,
-    /// Never sent to: the connection waits until nobody could.
+    /// Never used to send: the connection waits for all senders to drop.
     _held: mpsc::Sender<Infallible>,
 }
 
@@ -32,7 +32,8 @@ impl fmt::Debug for Hold {
 }
 
 impl Hold {
-    /// A hold, and what ends when nobody has one any more. When that is dropped before, all end.
+    /// Returns a hold and a future that completes when all clones are dropped. Dropping the future
+    /// cancels them.
     pub(super) fn new(place: Place) -> (Self, impl Future<Output = ()>) {
         let (held, mut released) = mpsc::channel(1);
         let end = CancellationToken::new();
@@ -49,7 +50,7 @@ impl Hold {
         self.end.cancelled().await;
     }
 
-    /// What ends the conversation when it is fired, and is fired when that ends. It holds no place.
+    /// A token that closes the stream and is cancelled when it closes. It is not itself a hold.
     pub fn end(&self) -> CancellationToken {
         self.end.clone()
     }
@@ -60,7 +61,7 @@ impl Hold {
     }
 }
 
-/// A stream that keeps a connection's place, and says when it is used.
+/// A stream that keeps its connection registered and records activity.
 #[derive(Debug)]
 pub(crate) struct Held<S> {
     pub(crate) stream: S,

@@ -18,7 +18,7 @@ pub(super) struct Quoted<S> {
     stream: S,
     /// Whether the first line has ended.
     is_past: bool,
-    /// What was read, and not handed on yet.
+    /// Buffered input.
     waiting: Vec<u8>,
 }
 

@@ -1,7 +1,7 @@
-//! Who holds how many connections, and which gives way when there is no room.
+//! Per-client connection accounting and eviction.
 //!
-//! The client that has most gives way first, and of its connections the one that did nothing for the
-//! longest time. So nobody can take the room of others, however many connections they open.
+//! The longest-idle connection of the client with the most connections is evicted first, so no
+//! client can starve the others.
 
 use std::{
     collections::BTreeMap,
@@ -12,25 +12,25 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Client, Limits};
 
-/// A stream that wrote something this recently is in use and gives way to nobody.
+/// A stream that has written within this time is never evicted.
 const QUIET_AFTER: Duration = Duration::from_secs(10);
 
 /// Names a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Number(u64);
 
-/// What a connection is doing.
+/// A connection's activity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Doing {
     /// It waits for a request, the first or the next.
     Waiting,
-    /// It answers one.
+    /// It is handling a request.
     Answering,
-    /// It answers one without an end: events, a log that is followed.
+    /// It is sending an open-ended stream, such as events or followed logs.
     Streaming,
 }
 
-/// A limit is reached, and nothing gives way.
+/// A limit is reached and no connection can be evicted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Full;
 
@@ -56,7 +56,7 @@ impl Register {
         Self { limits, entries: BTreeMap::new(), next: 0 }
     }
 
-    /// Takes up a new connection. What it is given is cancelled when the connection has to end.
+    /// Registers a connection. The returned token is cancelled on eviction.
     pub(super) fn enter(
         &mut self,
         client: Client,
@@ -75,7 +75,7 @@ impl Register {
         Ok((number, end))
     }
 
-    /// It turned out who a client is.
+    /// Reassigns a connection to its authenticated client.
     pub(super) fn identify(&mut self, number: Number, client: Client) -> Result<(), Full> {
         let Some(entry) = self.entries.get(&number) else { return Err(Full) };
         if entry.client == client {
@@ -108,7 +108,7 @@ impl Register {
         Ok(())
     }
 
-    /// What a connection does now.
+    /// Records a connection's activity.
     pub(super) fn note(&mut self, number: Number, doing: Doing, now: Instant) {
         if let Some(entry) = self.entries.get_mut(&number) {
             (entry.doing, entry.since) = (doing, now);
@@ -124,7 +124,7 @@ impl Register {
         self.entries.values().filter(|entry| entry.client == *client && counts(entry)).count()
     }
 
-    /// Ends one connection of those that may be: of `only` that client, or of the one with most.
+    /// Evicts an eligible connection of `only`, or else of the client with the most.
     fn give_way(
         &mut self,
         only: Option<&Client>,
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn when_all_is_full_the_client_with_most_gives_way() {
+    fn the_client_with_most_connections_is_evicted_first() {
         let mut test = Test::new();
         let (_, oldest) = test.enter(1, 0);
         let greedy: Vec<_> = (1..5).map(|second| test.enter(2, second)).collect();
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_answers_gives_way_to_nobody() {
+    fn a_busy_connection_is_never_evicted() {
         let mut test = Test::new();
         for _ in 0..4 {
             let (number, _) = test.enter(1, 0);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_stream_takes_the_place_of_a_quiet_one_and_of_no_other() {
+    fn a_new_stream_evicts_only_an_idle_stream() {
         let mut test = Test::new();
         let streams: Vec<_> = (0..3).map(|_| test.enter(1, 0)).collect();
         assert_eq!(test.begin(streams[0].0, Doing::Streaming, 0), Ok(()));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_has_its_limits_wherever_it_comes_from() {
+    fn client_limits_apply_across_addresses() {
         let mut test = Test::new();
         let access = || Client::Access(AccessId::from_random(1));
         let all: Vec<_> = (0..5).map(|from| test.enter(from, 0)).collect();
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_gone_leaves_room() {
+    fn a_closed_connection_is_unregistered() {
         let mut test = Test::new();
         let (number, end) = test.enter(1, 0);
         test.register.leave(number);

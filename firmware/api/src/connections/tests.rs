@@ -9,7 +9,7 @@ use tokio::{
 use super::{Client, Connections, Limits};
 use crate::{fixture::World, server::Socket};
 
-/// A board's API on a socket, as a daemon serves it.
+/// A node's API on a Unix socket.
 struct Served {
     folder: tempfile::TempDir,
     serving: AbortHandle,
@@ -30,13 +30,13 @@ impl Served {
         loop {
             match UnixStream::connect(self.folder.path().join("api.sock")).await {
                 Ok(stream) => return stream,
-                // More wait to be accepted than the kernel keeps.
+                // The listen backlog is full.
                 Err(_) => tokio::task::yield_now().await,
             }
         }
     }
 
-    /// Asks, and returns the connection with the answer's head and what came with it.
+    /// Sends a request and returns the connection and the start of the response.
     async fn get(&self, path: &str) -> (UnixStream, String) {
         let mut stream = self.connect().await;
         let request = format!("GET {path} HTTP/1.1\r\nHost: docker\r\n\r\n");
@@ -56,7 +56,7 @@ impl Drop for Served {
 }
 
 #[tokio::test]
-async fn silent_connections_keep_nobody_out() {
+async fn idle_connections_do_not_block_new_ones() {
     let served = Served::start().await;
     let mut silent = Vec::new();
     for _ in 0..=Limits::default().per_client {
@@ -64,12 +64,12 @@ async fn silent_connections_keep_nobody_out() {
     }
     let (_, answer) = served.get("/_ping").await;
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    // The first ones had to give way.
+    // The oldest were evicted.
     assert_eq!(silent[0].read(&mut [0]).await.unwrap_or(0), 0);
 }
 
 #[tokio::test]
-async fn idle_streams_of_events_keep_nobody_out() {
+async fn idle_event_streams_do_not_block_requests() {
     let served = Served::start().await;
     let (mut open, mut refused) = (Vec::new(), 0);
     for _ in 0..Limits::default().streams_per_client + 32 {
@@ -121,7 +121,7 @@ async fn a_connection_that_has_ended_is_closed_on_this_side_too() {
 }
 
 #[test]
-fn a_computer_is_known_by_its_network_where_it_has_many_addresses() {
+fn ipv6_clients_are_grouped_by_prefix() {
     let at = |text: &str| Client::at(text.parse::<IpAddr>().expect("an address"));
     assert_eq!(at("::ffff:192.168.1.5"), at("192.168.1.5"));
     assert_ne!(at("192.168.1.5"), at("192.168.1.6"));
@@ -130,7 +130,7 @@ fn a_computer_is_known_by_its_network_where_it_has_many_addresses() {
 }
 
 #[tokio::test]
-async fn whoever_asks_again_after_a_board_left_its_cluster_asks_the_board_that_begins_anew() {
+async fn requests_after_leaving_reach_the_restarted_daemon() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("api.sock");
     let socket = std::sync::Arc::new(Socket::bind(&path).await.expect("a socket"));

@@ -1,4 +1,4 @@
-//! The body of an answer, which tells the register when it moves on and when it is over.
+//! A response body that reports its progress and completion to the register.
 
 use std::{
     fmt,

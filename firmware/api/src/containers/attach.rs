@@ -1,5 +1,5 @@
-//! `POST /containers/{id}/attach`: sees what a container writes as it writes it, and types into it. At
-//! `/attach/ws` the same goes by WebSocket.
+//! `POST /containers/{id}/attach`: streams a container's input and output. `/attach/ws` is the
+//! WebSocket variant.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,7 +25,7 @@ use crate::{
     websocket,
 };
 
-/// What of a container a client wants.
+/// The requested streams.
 #[derive(Debug, Clone, Copy)]
 struct Wanted {
     output: bool,
@@ -34,8 +34,8 @@ struct Wanted {
     shape: Shape,
 }
 
-/// Between the head of an answer and what was written before. Docker's Python SDK reads the head in one
-/// go, and loses what came with it.
+/// Delay between the response headers and replayed logs. Docker's Python SDK discards data that
+/// arrives with the headers.
 const HEAD_START: Duration = Duration::from_millis(20);
 
 pub(super) async fn attach(
@@ -56,19 +56,19 @@ pub(super) async fn attach_by_websocket(
     request: Request,
 ) -> Result<Response, ApiError> {
     let mut view = View::open(&control, &name, &parameters).await?;
-    // Its messages are frames enough.
+    // WebSocket messages need no further framing.
     view.wanted.shape = Shape::Raw;
     websocket::answer(request, |line| view.show(line)).map_err(ApiError)
 }
 
-/// What a client gets to see of a container.
+/// An attachment to a container.
 struct View {
     wanted: Wanted,
-    /// What was written before.
+    /// Past output.
     before: Option<LogReader>,
-    /// What is written from now on.
+    /// The live streams.
     conversation: Option<Conversation>,
-    /// How whoever types leaves, if there is a terminal.
+    /// The detach keys, if there is a terminal.
     detaching: Option<Detaching>,
 }
 
@@ -125,7 +125,7 @@ impl View {
         if let Some(conversation) = conversation {
             converse(conversation, wanted, (typed, detaching), &mut shown).await;
         }
-        // A client that has gone hears nothing.
+        // The client may have disconnected.
         drop(shown.shutdown().await);
     }
 }

@@ -1,5 +1,5 @@
-//! What changes a container: start, stop, kill, … A task's container may be stopped and killed; the
-//! cluster puts another in its place.
+//! Container lifecycle endpoints. A task's container may be stopped or killed; the cluster replaces
+//! it.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ use crate::{
     streams::{self, JSON},
 };
 
-/// 204 if something was done, 304 if all was so already.
+/// 204 if the state changed, otherwise 304.
 fn status(change: Change) -> StatusCode {
     match change {
         Change::Done => StatusCode::NO_CONTENT,
@@ -128,7 +128,7 @@ pub(super) async fn update(
     Ok(Json(json!({ "Warnings": warnings })))
 }
 
-/// The head comes at once: a client starts the container when it has that.
+/// Sends the headers immediately, because clients wait for them before starting the container.
 pub(super) async fn wait(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,

@@ -1,4 +1,4 @@
-//! `POST /commit`: an image of what a container stands on and what it has written.
+//! `POST /commit`: creates an image from a container's image and writable layer.
 
 use std::sync::Arc;
 
@@ -90,14 +90,14 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_of_another_shape_is_the_fault_of_the_request() {
+    fn a_malformed_configuration_is_a_bad_request() {
         for config in [json!({"Labels": [null]}), json!({"Cmd": [7]}), json!({"User": ["0"]})] {
             assert!(matches!(body::read::<Config>(config), Err(ControlError::BadRequest(_))));
         }
     }
 
     #[test]
-    fn names_are_what_was_asked_for() {
+    fn names_are_built_from_repo_and_tag() {
         let shown = |repository: &str, tag: &str| {
             Parameters::parse(&format!("repo={repository}&tag={tag}"))
                 .image_names()

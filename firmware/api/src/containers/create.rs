@@ -22,7 +22,7 @@ use crate::{
     parameters::Parameters,
 };
 
-/// What changes nothing here, and what is so anyway: no warning is worth it.
+/// Settings that have no effect or match fixed behaviour, and so need no warning.
 const AS_IT_IS: [(&str, &[&str]); 6] = [
     ("ArgsEscaped", &[]),
     ("ContainerIDFile", &[]),
@@ -75,8 +75,7 @@ pub(super) async fn create(
     Ok((StatusCode::CREATED, Json(answer)))
 }
 
-/// Refuses an image that is here for another platform than the one that is asked for. The client then
-/// pulls the right one.
+/// Rejects a local image of the wrong platform, so that the client pulls the right one.
 async fn is_for(control: &Control, image: &str, platform: &str) -> Result<(), ControlError> {
     let Ok(found) = control.images.resolve(image) else { return Ok(()) };
     let has = control
@@ -105,11 +104,11 @@ pub(super) fn memory_warning(bytes: i64) -> Option<String> {
     (bytes > 0 && !bramble_containers::has_memory_controller()).then(|| text.to_owned())
 }
 
-/// A warning for each thing that was asked for and is not done.
+/// Returns a warning for each ignored setting.
 pub(super) fn unused(prefix: &str, rest: &Passthrough) -> Vec<String> {
     let Value::Object(rest) = json!(rest) else { return Vec::new() };
     let is_news = |(name, value): &(&String, &Value)| {
-        // Without a limit, as Docker's client says it.
+        // Docker's client sends -1 for "unlimited".
         if **value == json!(-1) {
             return false;
         }
@@ -140,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_done_is_said() {
+    fn ignored_settings_cause_warnings() {
         let rest = json!({
             "Runtime": "runc",
             "BlkioWeight": 300,

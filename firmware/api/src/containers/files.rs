@@ -1,6 +1,6 @@
-//! Files of containers, as archives: `/containers/{id}/archive`, `export` and `changes`.
+//! Container files: `/containers/{id}/archive`, `export` and `changes`.
 //!
-//! Who may only look at the cluster may not copy its files: there are keys and databases among them.
+//! Read-only clients may not copy files, which can include keys and databases.
 
 use std::{io, sync::Arc};
 
@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 
 use crate::{error::ApiError, parameters::Parameters, streams};
 
-/// Says what a file is, in JSON behind base64.
+/// The header with file metadata as base64-encoded JSON.
 const STAT: &str = "X-Docker-Container-Path-Stat";
 
 /// `HEAD /containers/{id}/archive`
@@ -106,7 +106,7 @@ pub(super) async fn changes(
     };
     let changes = changes.iter().map(|it| json!({"Path": it.path, "Kind": kind(it.kind)}));
     let changes: Vec<Value> = changes.collect();
-    // Docker's list of nothing is none.
+    // Docker returns null for an empty list.
     Ok(Json(if changes.is_empty() { Value::Null } else { changes.into() }))
 }
 
@@ -121,7 +121,7 @@ fn files(root: &ContainerRoot) -> Result<Files, FilesError> {
     folder.map(Files::new).map_err(|source| FilesError::Io { path: "/".to_owned(), source })
 }
 
-/// What a file is, as Docker's client wants to know it.
+/// Encodes file metadata for Docker's client.
 fn stat(info: &FileInfo) -> HeaderValue {
     let (seconds, _) = info.modified;
     let modified = Timestamp::from_millis(u64::try_from(seconds).unwrap_or(0) * 1_000);
@@ -132,11 +132,11 @@ fn stat(info: &FileInfo) -> HeaderValue {
         "mtime": rfc3339(modified),
         "linkTarget": info.link_target,
     });
-    // What base64 writes can stand in a header.
+    // Base64 is always a valid header value.
     HeaderValue::try_from(STANDARD.encode(text.to_string())).unwrap_or(HeaderValue::from_static(""))
 }
 
-/// The kernel's kind and permissions as Go has them.
+/// Converts `st_mode` to Go's `FileMode`.
 fn go_mode(mode: u32) -> u32 {
     let kind = match mode & 0o170_000 {
         0o040_000 => 1 << 31,
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_archive_that_is_cut_is_the_fault_of_the_request_and_a_full_disk_is_not() {
+    fn a_truncated_archive_is_a_bad_request_but_a_full_disk_is_not() {
         let is_bad_request = |kind: io::ErrorKind| {
             let error = FilesError::Io { path: "file".to_owned(), source: kind.into() };
             matches!(refused("web", &error), ControlError::BadRequest(_))
@@ -185,8 +185,8 @@ mod tests {
     }
 
     #[test]
-    fn modes_are_gos() {
-        // As `docker cp` was seen to be told by Docker.
+    fn modes_use_the_go_encoding() {
+        // Values observed in Docker's responses to `docker cp`.
         assert_eq!(go_mode(0o040_755), 0o20_000_000_755);
         assert_eq!(go_mode(0o120_777), (1 << 27) | 0o777);
         assert_eq!(go_mode(0o104_755), (1 << 23) | 0o755);

@@ -1,4 +1,4 @@
-//! Whether containers work, as Docker writes it.
+//! Container health in Docker's format.
 
 use bramble_api_types::json::rfc3339;
 use bramble_cluster::ContainerId;
@@ -16,7 +16,7 @@ pub(super) const fn word(health: Health) -> &'static str {
     }
 }
 
-/// What stands behind `Up 5 minutes`.
+/// The suffix after `Up 5 minutes`.
 pub(super) const fn behind_status(health: Health) -> &'static str {
     match health {
         Health::Untested => "",
@@ -26,14 +26,14 @@ pub(super) const fn behind_status(health: Health) -> &'static str {
     }
 }
 
-/// What is known of a container that runs.
+/// The health of a running container.
 pub(super) fn of(control: &Control, id: ContainerId) -> Health {
     let checkups = control.engine.keeper().checkups();
     let health = checkups.borrow().get(&id).map(|checkup| checkup.health);
     health.unwrap_or_default()
 }
 
-/// `State.Health` of `docker inspect`; `None` if nobody tests it.
+/// `State.Health` of `docker inspect`; `None` without a health check.
 pub(super) fn details(control: &Control, id: ContainerId) -> Option<Value> {
     let checkups = control.engine.keeper().checkups();
     let checkup = checkups.borrow().get(&id).cloned()?;

@@ -1,4 +1,4 @@
-//! `GET /containers/{id}/json`: all that Docker tells of a container.
+//! `GET /containers/{id}/json`: container inspection.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::{health, listed::Listed, networking};
 use crate::error::ApiError;
 
-/// What Docker says where nothing was asked for.
+/// Go's zero time, which Docker uses for unset timestamps.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
 pub(super) async fn inspect(
@@ -105,7 +105,7 @@ fn describe(subject: &Subject, listed: &Listed) -> Value {
     })
 }
 
-/// What was asked for, completed by what Docker writes where nothing was.
+/// The requested host configuration with Docker's defaults filled in.
 fn host_config(host: &HostConfig) -> Value {
     let mut all = defaults();
     if let (Some(all), Ok(Value::Object(requested))) =

@@ -1,4 +1,4 @@
-//! Containers as `docker ps` shows them: this board's own, and those of its tasks.
+//! Standalone and task containers as `docker ps` lists them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 
 use super::{health, mounts, networking};
 
-/// What a list can be narrowed to.
+/// The supported filters.
 pub(super) const FILTERS: [&str; 16] = [
     "ancestor",
     "before",
@@ -53,22 +53,22 @@ pub(super) struct Listed {
     pub(super) image_id: String,
     pub(super) command: String,
     pub(super) created: Timestamp,
-    /// Since when it is what it is.
+    /// When it entered its current state.
     pub(super) since: Timestamp,
     pub(super) state: &'static str,
     /// How it ended, if it did.
     pub(super) exit_code: Option<i32>,
     pub(super) labels: Labels,
-    /// Its networks, and its places on them.
+    /// Its endpoints, by network.
     pub(super) networks: BTreeMap<String, Value>,
     pub(super) network_mode: String,
-    /// The ports that it holds on its board.
+    /// Its ports on this node.
     pub(super) ports: Vec<Value>,
     pub(super) mounts: Vec<Value>,
     pub(super) is_task: bool,
-    /// Whether it works, if it runs.
+    /// Its health while running.
     pub(super) health: Health,
-    /// What it wrote, and that with its image, if that is asked for.
+    /// The writable layer's size and the total size, if requested.
     pub(super) sizes: Option<(u64, u64)>,
 }
 
@@ -128,7 +128,7 @@ impl Listed {
         self
     }
 
-    /// Adds the ports that it listens on while it runs, but for those that the board leads to it.
+    /// Adds a running container's exposed but unpublished ports.
     fn exposing(mut self, exposed: &BTreeSet<String>) -> Self {
         if self.exit_code.is_some() {
             return self;
@@ -212,14 +212,14 @@ impl Listed {
     }
 }
 
-/// Refuses what no container can be.
+/// Rejects invalid status and health filters.
 pub(super) fn check(filters: &Filters) -> Result<(), ControlError> {
     filters.check_words("status", &STATES)?;
     filters.check_words("health", &["starting", "healthy", "unhealthy", "none"])
 }
 
-/// Whether a name fits what Docker takes as a pattern. Of patterns its two ends are known, which is what
-/// people write.
+/// Matches a name filter. Of Docker's regular expressions, only the commonly used `^` and `$` are
+/// supported.
 fn is_named(name: &str, pattern: &str) -> bool {
     let (begins, pattern) = match pattern.strip_prefix('^') {
         Some(rest) => (true, rest),
@@ -254,7 +254,7 @@ fn is_digest(digest: &str, value: &str) -> bool {
 fn networks(map: &NetworkMap, task: &AssignedTask) -> BTreeMap<String, Value> {
     let builtin = match task.spec.network() {
         ContainerNetwork::Own if !task.attachments.is_empty() => None,
-        // Without an address a task shares its board's network: the cluster has no other yet.
+        // A task without an address uses the host network, because the cluster has no other yet.
         ContainerNetwork::Own | ContainerNetwork::Board => builtin::find("host"),
         ContainerNetwork::Nothing => builtin::find("none"),
     };
@@ -277,7 +277,7 @@ fn networks(map: &NetworkMap, task: &AssignedTask) -> BTreeMap<String, Value> {
     places.collect()
 }
 
-/// What a task's service publishes on the boards of its tasks alone.
+/// The host-mode ports of a task's service.
 fn ports(state: &ClusterState, task: &AssignedTask) -> Vec<Value> {
     let service = state.service(task.service);
     let ports = service.into_iter().flat_map(|service| &service.endpoint.ports);
@@ -292,7 +292,7 @@ fn ports(state: &ClusterState, task: &AssignedTask) -> Vec<Value> {
     ports.collect()
 }
 
-/// As Docker says it in `docker ps`.
+/// Formats a duration as `docker ps` does.
 fn ago(elapsed: Duration) -> String {
     let seconds = elapsed.as_secs();
     match seconds {
@@ -307,7 +307,7 @@ fn ago(elapsed: Duration) -> String {
     }
 }
 
-/// A command in one line; words that are several are in quotes.
+/// Joins a command, quoting arguments that contain spaces.
 fn command_line(words: &[String]) -> String {
     let quoted = |(index, word): (usize, &String)| match index > 0 && word.contains(' ') {
         true => format!("'{word}'"),
@@ -321,7 +321,7 @@ mod tests {
     use super::{command_line, is_named, is_same_image};
 
     #[test]
-    fn images_are_the_same_with_and_without_what_goes_without_saying() {
+    fn image_comparison_applies_default_registry_and_tag() {
         assert!(is_same_image("alpine", "alpine:latest"));
         assert!(is_same_image("docker.io/library/alpine", "alpine"));
         assert!(!is_same_image("alpine:3", "alpine"));

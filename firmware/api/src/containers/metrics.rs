@@ -1,4 +1,4 @@
-//! What the containers of this board use, by the names that cAdvisor gave it: dashboards look for those.
+//! Container metrics, named as in cAdvisor so that existing dashboards work.
 
 use bramble_api_types::service::STACK_LABEL;
 use bramble_cluster::{Metric, whole};
@@ -7,9 +7,9 @@ use bramble_control::{Control, containers::Subject};
 
 use super::listed::Listed;
 
-/// Containers that are told of; each has some thirty numbers.
+/// Maximum number of containers reported; each has about thirty samples.
 const CONTAINERS: usize = 500;
-/// What every number says of its container, and the container's label that says it.
+/// Metric labels and the container labels that supply their values.
 const LABELS: [(&str, &str); 6] = [
     ("container_label_com_docker_swarm_service_id", "com.docker.swarm.service.id"),
     ("container_label_com_docker_swarm_service_name", "com.docker.swarm.service.name"),
@@ -18,7 +18,7 @@ const LABELS: [(&str, &str); 6] = [
     ("container_label_com_docker_stack_namespace", STACK_LABEL),
     ("container_label_com_docker_compose_project", "com.docker.compose.project"),
 ];
-/// What a program can be doing, and the kernel's letters for it.
+/// Process states and their kernel codes.
 const STATES: [(&str, &str); 4] =
     [("running", "R"), ("sleeping", "SI"), ("stopped", "Tt"), ("uninterruptible", "D")];
 
@@ -34,7 +34,7 @@ const TRAFFIC: [(&str, &str); 8] = [
     ("transmit_packets_dropped", "Packets dropped while transmitting."),
 ];
 
-/// What each container that runs uses now, and has used.
+/// The resource usage of each running container.
 pub(crate) async fn metrics(control: &Control) -> Vec<Metric> {
     let running = Subject::all(control).into_iter().filter_map(|it| Some((it.run()?, it)));
     let mut metrics = Vec::new();

@@ -1,4 +1,4 @@
-//! What is mounted into a container.
+//! Container mounts in Docker's format.
 
 use std::path::Path;
 

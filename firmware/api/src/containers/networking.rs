@@ -1,4 +1,4 @@
-//! The networks of this board's own containers, as Docker writes them.
+//! The networks of standalone containers in Docker's format.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -60,7 +60,7 @@ pub(super) fn networks(networks: &Networks, container: &Container) -> BTreeMap<S
     places.collect()
 }
 
-/// The ports that a container holds on its board, and those that it listens on.
+/// A container's published and exposed ports.
 pub(super) fn ports(networks: &Networks, container: &Container) -> Vec<Value> {
     if !container.is_running() {
         return Vec::new();
@@ -79,7 +79,7 @@ pub(super) fn ports(networks: &Networks, container: &Container) -> Vec<Value> {
     ports
 }
 
-/// The ports that a running container listens on (`80/tcp`), and those of the board that lead there.
+/// Maps a running container's ports (`80/tcp`) to their host bindings.
 fn held(networks: &Networks, container: &Container) -> BTreeMap<String, Vec<(IpAddr, u16)>> {
     let exposed = container.config.exposed_ports.iter();
     let mut all: BTreeMap<_, _> = exposed.map(|port| (port.clone(), Vec::new())).collect();

@@ -20,12 +20,13 @@ use crate::{
     streams::{self, JSON},
 };
 
-/// Between two looks for somebody who watches.
+/// The sampling interval when streaming.
 const EVERY: Duration = Duration::from_secs(1);
-/// Between the two looks of which one answer is made: enough for the kernel's ticks to tell something.
+/// The gap between the two samples of a single response, long enough for the kernel's tick
+/// resolution.
 const ONCE: Duration = Duration::from_millis(500);
 
-/// One look at a container.
+/// One usage sample.
 #[derive(Debug, Clone, Default)]
 struct Look {
     /// When; `None` if there was none.
@@ -59,7 +60,7 @@ pub(super) async fn stats(
                 Some(first) => first,
                 None => {
                     tokio::time::sleep(EVERY).await;
-                    // Who was removed has no more to tell.
+                    // End the stream when the container is removed.
                     Subject::find(&control, &id).ok()?;
                     look(&control, &id).await
                 }
@@ -71,7 +72,7 @@ pub(super) async fn stats(
     Ok(streams::respond(JSON, lines))
 }
 
-/// What a container uses now; one that does not run uses nothing.
+/// Samples a container's usage, which is zero if it is not running.
 async fn look(control: &Control, id: &str) -> Look {
     let run = Subject::find(control, id).ok().and_then(|container| container.run());
     let Some(run) = run else { return Look::default() };
@@ -144,7 +145,7 @@ fn memory(look: &Look) -> Value {
         "limit": usage.memory_limit_bytes,
         "stats": usage.memory,
     });
-    // Docker tells of the peak where the first generation of cgroups does.
+    // Docker reports the peak only on cgroup v1.
     if !usage.is_unified {
         memory["max_usage"] = usage.memory_peak_bytes.into();
     }
@@ -163,7 +164,7 @@ fn disks(usage: &Usage) -> Value {
         });
         each.collect::<Vec<Value>>()
     };
-    // Docker tells of the rest where the first generation of cgroups does.
+    // Docker reports the other fields only on cgroup v1.
     let rest = if usage.is_unified { Value::Null } else { json!([]) };
     json!({
         "io_service_bytes_recursive": entries(|it| it.read_bytes, |it| it.written_bytes),
@@ -213,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_finds_what_it_computes_with() {
+    fn stats_include_the_inputs_for_percentages() {
         let look = |seconds: u64| Look {
             at: Some(Timestamp::from_millis(seconds * 1_000)),
             usage: Usage {
@@ -232,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_run_uses_nothing() {
+    fn a_stopped_container_has_empty_stats() {
         let nothing = Look::default();
         let stats = to_json("1", "web", &nothing, &nothing);
         assert_eq!(stats["read"], "0001-01-01T00:00:00Z");

@@ -16,7 +16,7 @@ use crate::fixture::{
 };
 
 #[tokio::test]
-async fn containers_are_those_of_the_board() {
+async fn the_list_shows_local_containers() {
     let world = World::new(1);
     let containers = vec![running(), ended()];
     world.add_board(1, FakeBoard { containers, ..FakeBoard::new(1) });
@@ -41,7 +41,7 @@ async fn containers_are_those_of_the_board() {
 }
 
 #[tokio::test]
-async fn a_container_says_for_how_long_it_is_what_it_is() {
+async fn the_status_includes_its_duration() {
     let control = World::new(1).control(1);
     let status = |container: LocalContainer, now| {
         let subject = Subject::task(control.engine.keeper().layout(), container);

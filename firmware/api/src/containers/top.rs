@@ -1,7 +1,6 @@
-//! `/containers/{id}/top`: its processes, in the columns that `ps` would show.
+//! `/containers/{id}/top`: a container's processes in `ps` format.
 //!
-//! There is no `ps` on a board. What it would be asked for most is understood: `-ef`, `aux`, and columns
-//! by their names behind `-o`.
+//! Nodes have no `ps`, so the common arguments are emulated: `-ef`, `aux` and `-o`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::{error::ApiError, parameters::Parameters};
 
-/// What is shown without `ps_args`.
+/// The default `ps_args`.
 const USUAL: &str = "-ef";
 /// The columns of `ps -ef`.
 const FULL: [&str; 8] = ["user", "pid", "ppid", "c", "stime", "tty", "time", "cmd"];
@@ -24,13 +23,13 @@ const FULL: [&str; 8] = ["user", "pid", "ppid", "c", "stime", "tty", "time", "cm
 const BY_USER: [&str; 11] =
     ["user", "pid", "%cpu", "%mem", "vsz", "rss", "tty=TTY", "stat", "start", "time", "command"];
 
-/// What `ps` knows of all processes.
+/// Node-wide values that columns need.
 struct Board {
     now: Timestamp,
     memory_bytes: u64,
 }
 
-/// A column: its title, and what it says of a process.
+/// A column's title and formatter.
 struct Column {
     title: String,
     value: fn(&Process, &Board) -> String,
@@ -115,7 +114,7 @@ fn column(name: &str, is_full: bool) -> Result<Column, ControlError> {
     Ok(Column { title: own.unwrap_or(title).to_owned(), value })
 }
 
-/// A board has no table of users but root.
+/// A node has no user database, so only root has a name.
 fn user(process: &Process) -> String {
     if process.user == 0 { "root".to_owned() } else { process.user.to_string() }
 }
@@ -124,7 +123,7 @@ fn age(process: &Process, board: &Board) -> Duration {
     board.now.since(process.started_at)
 }
 
-/// How much of a processor it took in its life, in percent.
+/// Lifetime CPU usage in percent.
 fn share(process: &Process, board: &Board) -> f64 {
     let age = age(process, board).as_secs_f64();
     if age > 0.0 { process.cpu.as_secs_f64() * 100.0 / age } else { 0.0 }
@@ -201,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ps_would_not_be_asked_is_refused_in_words() {
+    fn unsupported_ps_arguments_are_rejected() {
         for arguments in ["--forest", "-o pid,colour", "-Z"] {
             assert!(columns(arguments).is_err(), "{arguments}");
         }

@@ -25,7 +25,7 @@ fn with_secret(id: &str) -> Value {
 }
 
 #[tokio::test]
-async fn what_is_in_a_secret_is_never_answered_and_a_config_is() {
+async fn config_data_is_returned_but_secret_data_is_not() {
     let world = World::new(2);
     let board = world.board(2);
     let id = create(&board, "secrets", "key").await;
@@ -42,7 +42,7 @@ async fn what_is_in_a_secret_is_never_answered_and_a_config_is() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_refused_in_dockers_words() {
+async fn invalid_secrets_get_dockers_errors() {
     let world = World::new(1);
     let board = world.board(1);
     create(&board, "secrets", "key").await;
@@ -101,7 +101,7 @@ async fn new_data_rolls_the_services_that_use_it_and_new_labels_do_not() {
 }
 
 #[tokio::test]
-async fn whether_a_secret_is_the_same_is_told_to_those_who_could_read_it() {
+async fn comparing_a_secret_requires_permission() {
     let world = World::new(1);
     let board = world.board(1);
     create(&board, "secrets", "key").await;

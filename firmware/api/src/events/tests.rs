@@ -9,7 +9,7 @@ async fn next(events: &mut Following) -> Value {
 }
 
 #[tokio::test]
-async fn events_tell_what_happens_from_now_on() {
+async fn new_events_are_streamed() {
     let world = World::new(2);
     let past = world.board(1).get("/events?until=1000").await;
     assert!(past.body.is_empty(), "nothing is kept of the past");
@@ -47,7 +47,7 @@ async fn events_are_narrowed_by_type_and_name() {
 }
 
 #[tokio::test]
-async fn what_has_happened_is_told_though_the_time_is_over() {
+async fn past_events_are_returned_when_until_has_passed() {
     let world = World::new(1);
     let board = world.board(1);
     assert_eq!(board.post("/networks/create", &json!({"Name": "home"})).await.status, 201);

@@ -1,4 +1,4 @@
-//! What an exec and its client say to each other.
+//! Copies the streams between an exec and its client.
 
 use std::{future::pending, io, time::Duration};
 
@@ -19,16 +19,16 @@ use crate::{
 
 /// Bytes that are read at once.
 const PIECE: usize = 32 * 1_024;
-/// More than the program can have written before it ended and nobody has read yet: what a pipe holds.
+/// The limit on output drained after exit, which covers a full pipe buffer.
 const LAST_BYTES: usize = 1_024 * 1_024;
-/// Who else holds the streams of a program that has ended may write on for ever. Its own last words are
-/// there at once.
+/// The read timeout after exit. Child processes may keep the streams open indefinitely, while the
+/// process's own output is already buffered.
 const LAST_WORDS: Duration = Duration::from_millis(100);
 
 type Reader = Box<dyn AsyncRead + Send + Unpin>;
 type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
-/// The ends of a program's standard streams that are not its own.
+/// The daemon's ends of a process's standard streams.
 pub(super) struct Streams {
     input: Option<Writer>,
     sources: Vec<Source>,
@@ -79,11 +79,11 @@ impl Preparation {
     }
 }
 
-/// What a program writes to one of its streams.
+/// One output stream of a process.
 struct Source {
     channel: Channel,
     reader: Reader,
-    /// What was read last, behind room for the header of a frame.
+    /// The last chunk, preceded by space for a frame header.
     piece: Vec<u8>,
 }
 
@@ -92,7 +92,7 @@ impl Source {
         Self { channel, reader, piece: Vec::new() }
     }
 
-    /// Reads what is there, and says how much; nothing is the end.
+    /// Reads a chunk and returns its length, or 0 at end of file.
     async fn read(&mut self) -> usize {
         self.piece.clear();
         self.piece.reserve(HEADER_BYTES + PIECE);
@@ -100,7 +100,7 @@ impl Source {
         self.reader.read_buf(&mut self.piece).await.unwrap_or(0)
     }
 
-    /// What was read last, as the client wants it.
+    /// The last chunk, framed if requested.
     fn written(&mut self, is_framed: bool) -> &[u8] {
         if !is_framed {
             return &self.piece[HEADER_BYTES..];
@@ -111,12 +111,12 @@ impl Source {
     }
 }
 
-/// Passes on what is said until the program has ended. Without a client, or when it has gone, what the
-/// program writes is read nevertheless, so that it can go on.
+/// Copies the streams until the process exits. Output is drained even without a client, so the
+/// process never blocks.
 pub(super) async fn converse(streams: Streams, client: Option<Line>, is_framed: bool, exec: &Exec) {
     let (listening, speaking) = client.map(split).unzip();
     let Streams { input, mut sources, terminal } = streams;
-    // The keys were looked at when the exec was created.
+    // The keys were validated when the exec was created.
     let keys = terminal.as_ref().and_then(|_| Detaching::parse(&exec.request.detach_keys).ok());
     let typing = async {
         if let (Some(client), Some(mut input)) = (listening, input) {
@@ -146,7 +146,7 @@ pub(super) async fn converse(streams: Streams, client: Option<Line>, is_framed: 
         () = typing => {}
         () = resizing => {}
     }
-    // The client has left it to itself.
+    // The client has detached.
     show(&mut sources, None::<Line>, is_framed, exec).await;
 }
 
@@ -184,7 +184,7 @@ async fn show(
         {
             client = None;
         }
-        // The first that has something is served: nobody is to be the first for ever.
+        // Rotate so that a busy stream cannot starve the other.
         sources.rotate_left(1);
     }
     exec.ended().await;

@@ -5,7 +5,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::fixture::{FakeBoard, World, containers, node_id};
 
-/// What a program said, and how it ended.
+/// A process's output and exit code.
 #[derive(Debug, PartialEq, Eq)]
 struct Said {
     output: String,
@@ -13,7 +13,7 @@ struct Said {
     code: Value,
 }
 
-/// Two boards; the container is on the second.
+/// Two nodes; the container is on the second.
 fn boards() -> std::sync::Arc<World> {
     let world = World::new(2);
     let containers = vec![containers::running(), containers::ended()];
@@ -21,7 +21,7 @@ fn boards() -> std::sync::Arc<World> {
     world
 }
 
-/// Has a board run `sh -c line`, and says `input` to it.
+/// Runs `sh -c line` through a node, with `input` on stdin.
 async fn exec(world: &World, board: u8, line: &str, input: &[u8]) -> Said {
     let client = world.board(board);
     let container = containers::running().id;
@@ -53,7 +53,7 @@ async fn converse(world: &World, board: u8, id: &str, input: &[u8]) -> (String, 
     );
     let said = async {
         speaking.write_all(head.as_bytes()).await.expect("it is sent");
-        // Who listens no more has ended.
+        // Writes fail if the process has exited.
         let _ = speaking.write_all(input).await;
         let _ = speaking.shutdown().await;
     };
@@ -84,7 +84,7 @@ fn unframed(mut bytes: &[u8]) -> (String, String) {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-async fn a_program_talks_to_its_client_through_any_board() {
+async fn exec_streams_work_through_any_node() {
     let world = boards();
     for board in [1, 2] {
         let line = "tr a-z A-Z; echo oops >&2; exit 3";
@@ -97,7 +97,7 @@ async fn a_program_talks_to_its_client_through_any_board() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-async fn a_client_without_an_upgrade_hears_what_is_said() {
+async fn a_client_without_an_upgrade_receives_output() {
     let world = boards();
     let client = world.board(1);
     let path = format!("/containers/{}/exec", containers::running().id);
@@ -119,11 +119,11 @@ async fn megabytes_go_both_ways_at_once() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-async fn who_stays_behind_keeps_nobody_waiting() {
+async fn a_background_child_does_not_delay_the_exit() {
     let world = boards();
     let said = exec(&world, 2, "sleep 30 & echo $!", b"").await;
     assert_eq!(said.code, json!(0));
-    // What was started is a program of this machine.
+    // The fixture started a real host process.
     let killed = std::process::Command::new("kill").arg(said.output.trim()).status();
     assert!(killed.expect("it was there").success());
 }
@@ -145,7 +145,7 @@ async fn a_program_that_is_missing_ends_as_in_a_shell() {
 }
 
 #[tokio::test]
-async fn what_cannot_run_is_refused_in_dockers_words() {
+async fn invalid_execs_get_dockers_errors() {
     let world = boards();
     let client = world.board(1);
     let ask = async |name: &str, body: Value| {

@@ -4,7 +4,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, copy, duplex, split};
 use super::*;
 use crate::connections::{Client, Connections, Limits};
 
-/// Says again what it hears, until nothing comes.
+/// Echoes input until end of file.
 async fn echo(request: Request) -> Response {
     hijack(request, Shape::Raw, |line| async move {
         let (mut heard, mut said) = split(line);
@@ -20,7 +20,7 @@ fn connect(connections: &Connections) -> DuplexStream {
     near
 }
 
-/// Asks for the conversation, and returns the answer's head.
+/// Sends an attach request and returns the response headers.
 async fn ask(stream: &mut DuplexStream, headers: &str) -> String {
     let request = format!("POST /attach HTTP/1.1\r\nHost: here\r\n{headers}\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -34,7 +34,7 @@ async fn ask(stream: &mut DuplexStream, headers: &str) -> String {
 const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: tcp\r\n";
 
 #[tokio::test]
-async fn a_connection_becomes_the_conversations() {
+async fn an_upgraded_connection_is_bidirectional() {
     let mut stream = connect(&Connections::default());
     let head = ask(&mut stream, UPGRADE).await;
     assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
@@ -49,7 +49,7 @@ async fn a_connection_becomes_the_conversations() {
 }
 
 #[tokio::test]
-async fn who_asks_for_no_upgrade_gets_a_body() {
+async fn a_client_without_an_upgrade_gets_a_body() {
     let mut stream = connect(&Connections::default());
     let head = ask(&mut stream, "Connection: close\r\nContent-Length: 3\r\n").await;
     assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
@@ -60,7 +60,7 @@ async fn who_asks_for_no_upgrade_gets_a_body() {
 }
 
 #[tokio::test]
-async fn a_conversation_keeps_its_place() {
+async fn a_hijacked_connection_counts_towards_the_limit() {
     let limits = Limits { connections: 1, per_client: 1, streams: 1, streams_per_client: 1 };
     let connections = Connections::new(limits);
     let mut first = connect(&connections);
@@ -78,7 +78,7 @@ async fn a_conversation_keeps_its_place() {
 }
 
 #[tokio::test]
-async fn who_has_said_all_still_listens_and_the_other_has_the_last_word() {
+async fn a_half_closed_client_reads_until_the_server_closes() {
     let ((mut client, near), (far, mut server)) = (duplex(8), duplex(8));
     let joined = tokio::spawn(join(near, far));
     client.write_all(b"a question").await.expect("it is heard");

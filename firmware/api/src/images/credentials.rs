@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use crate::error::ApiError;
 
-/// Carries all of them, for a build: it may stand on images of several registries.
+/// The header with credentials for all registries, since a build may pull from several.
 const REGISTRY_CONFIG: HeaderName = HeaderName::from_static("x-registry-config");
 
 /// As Docker writes it.
@@ -55,8 +55,8 @@ pub(crate) fn logins(headers: &HeaderMap) -> Logins {
     Logins::new(configs.filter_map(|(address, config)| Some((address, config.credentials()?))))
 }
 
-/// Reads a header of JSON in base64, by whichever padding. What cannot be read says nothing, as with Docker:
-/// some clients always send something.
+/// Decodes a base64 JSON header with any padding. As in Docker, invalid values are ignored, because
+/// some clients always send one.
 fn read<T: DeserializeOwned>(headers: &HeaderMap, name: &HeaderName) -> Option<T> {
     let text = headers.get(name)?;
     let config = GeneralPurposeConfig::new();
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_build_is_logged_in_where_its_client_is() {
+    fn a_build_uses_the_clients_registry_credentials() {
         // {"https://index.docker.io/v1/":{"username":"a","password":"b"},"nas.home:5000":{}}
         let text = "eyJodHRwczovL2luZGV4LmRvY2tlci5pby92MS8iOnsidXNlcm5hbWUiOiJhIiwicGFzc3dvcmQiOiJiIn0sIm5hcy5ob21lOjUwMDAiOnt9fQ";
         let mut headers = HeaderMap::new();

@@ -9,7 +9,7 @@ pub(super) fn history(entry: &CatalogImage, config: &Value) -> Value {
     let steps = config["history"].as_array().cloned().unwrap_or_default();
     let mut sizes = entry.image.layers.iter().copied();
     let mut lines: Vec<Value> = steps.iter().map(|step| line(step, &mut sizes)).collect();
-    // Builders need not say how they made a layer.
+    // History entries are optional for layers.
     lines.extend(
         sizes.map(|size| json!({"Created": 0, "CreatedBy": "", "Comment": "", "Size": size})),
     );
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steps_are_told_newest_first_and_layers_that_nobody_explains_too() {
+    fn history_is_newest_first_and_includes_undescribed_layers() {
         let image = LocalImage {
             digest: "sha256:1".to_owned(),
             names: vec!["docker.io/library/a:1".to_owned()],

@@ -4,7 +4,7 @@ use bramble_api_types::{image::references, json::rfc3339};
 use bramble_control::images::catalog::CatalogImage;
 use serde_json::{Value, json};
 
-/// What a container's configuration says where an image does not.
+/// Defaults for the fields that an image's configuration omits.
 fn unsaid() -> Value {
     json!({
         "Hostname": "",
@@ -48,7 +48,7 @@ pub(super) fn inspect(entry: &CatalogImage, config: &Value) -> Value {
         "Created": entry.image.created,
         "DockerVersion": "",
         "Author": text("author"),
-        // docker-compose 1 looks for volumes here when it makes a container anew.
+        // docker-compose 1 reads volumes from here when it recreates a container.
         "ContainerConfig": run,
         "Config": run,
         "Architecture": text("architecture"),

@@ -1,4 +1,4 @@
-//! `POST /images/load`: an archive of images on its way in.
+//! `POST /images/load`: imports an image archive.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub(super) async fn load(
         };
         let loaded = match load::load(&control, archive, tell).await {
             Ok(loaded) => loaded,
-            // Docker's SDKs look for it in the answer, and not at its status.
+            // Docker's SDKs expect the error in the body, not the status.
             Err(error) => return Ok(vec![messages::failure(&error.to_string())]),
         };
         let mut lines: Vec<_> = loaded.images.iter().flat_map(announcements).collect();
@@ -40,7 +40,7 @@ pub(super) async fn load(
     .map_err(ApiError)
 }
 
-/// How far a load is. The first bytes are nothing to tell of: they may turn out to be no archive.
+/// Describes load progress. The first bytes are not reported, as the archive may be invalid.
 fn describe(step: Progress) -> Option<String> {
     const MEBIBYTE: u64 = 1 << 20;
     match step {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::fixture::World;
 
 fn archive() -> Vec<u8> {
-    // What the boards are.
+    // The architecture of the fake nodes.
     archive_for("arm64")
 }
 
@@ -38,7 +38,7 @@ async fn archives_are_loaded_or_refused() {
         "whoami:latest is for linux/s390x, but your nodes are linux/arm64: none of them can run it";
     assert!(text.contains(expected), "{text}");
     let refused = board.send("POST", "/images/load", b"this is none".to_vec()).await;
-    // Docker's SDKs look for what is wrong in the answer itself.
+    // Docker's SDKs expect the error in the body.
     let said = String::from_utf8_lossy(&refused.body).into_owned();
     assert!(
         refused.status == 200 && said.contains("\"error\":\"cannot load the archive"),

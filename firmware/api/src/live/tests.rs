@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use crate::fixture::{World, node_id};
 
 #[tokio::test]
-async fn who_looks_is_told_everything_once_and_then_what_changes() {
+async fn a_viewer_gets_a_snapshot_and_then_changes() {
     let world = World::new(2);
-    // A board that does not lead passes the leader's answer on.
+    // A follower proxies the leader's stream.
     let mut lines = world.board(2).follow("/bramble/live").await;
     let first: Value =
         serde_json::from_str(&lines.line().await.expect("a line")).expect("it is JSON");
@@ -33,7 +33,7 @@ async fn who_looks_is_told_everything_once_and_then_what_changes() {
 }
 
 #[tokio::test]
-async fn nothing_is_drawn_once_nobody_looks() {
+async fn rendering_stops_without_viewers() {
     let world = World::new(1);
     let control = world.control(1);
     let idle = Arc::strong_count(&control);

@@ -12,16 +12,16 @@ use bramble_control::{
 
 use crate::{hijack::Shape, parameters::Parameters};
 
-/// How a client wants its lines.
+/// Log format options.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Style {
-    /// The standard output's.
+    /// Whether to include stdout.
     has_output: bool,
-    /// The standard error's.
+    /// Whether to include stderr.
     has_errors: bool,
-    /// Behind their time.
+    /// Whether to prefix timestamps.
     has_times: bool,
-    /// Behind where they are from.
+    /// Whether to prefix the source.
     has_details: bool,
     pub(crate) shape: Shape,
 }
@@ -43,7 +43,7 @@ impl Style {
         Ok(style)
     }
 
-    /// A line as the client wants it; `None` if it does not want it. What is of no task has no source.
+    /// Formats a line; `None` if its stream was not requested. Only task logs have a source.
     pub(crate) fn write(&self, source: Option<&Source>, entry: &LogEntry) -> Option<Vec<u8>> {
         let is_wanted = match entry.stream {
             LogStream::Output => self.has_output,
@@ -70,7 +70,7 @@ impl Style {
         Some(self.shape.encode(channel(entry.stream), content))
     }
 
-    /// Something that the engine has to say; a client stops reading there.
+    /// Encodes a daemon error, at which clients stop reading.
     pub(crate) fn complain(&self, message: &str) -> Vec<u8> {
         self.shape.encode(Channel::Engine, message.into())
     }

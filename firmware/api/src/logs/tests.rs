@@ -10,7 +10,7 @@ fn line(at_nanoseconds: u64, line: &str) -> LogEntry {
 }
 
 #[tokio::test]
-async fn logs_are_gathered_from_all_boards_in_order() {
+async fn logs_from_all_nodes_are_merged_in_order() {
     let world = World::new(3);
     let id = create(&world.board(1), &web()).await;
     let (one, two) = (world.run_task(id, 1, 2), world.run_task(id, 2, 3));

@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, fmt::Write};
 
 use bramble_cluster::{Metric, MetricKind, Sample};
 
-/// What the text is, for who asked.
+/// The media type of the Prometheus text format.
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// All metrics as text. Those of one name stand together, as the format wants it.
+/// Formats metrics, grouped by name as the format requires.
 pub(super) fn write(metrics: Vec<Metric>) -> String {
     let mut by_name: BTreeMap<String, Vec<Metric>> = BTreeMap::new();
     for metric in metrics.into_iter().filter(|metric| !metric.samples.is_empty()) {
@@ -21,7 +21,7 @@ pub(super) fn write(metrics: Vec<Metric>) -> String {
             MetricKind::Untyped => "untyped",
         };
         let help = metrics[0].help.replace('\\', "\\\\").replace('\n', "\\n");
-        // Writing into a text does not fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
         for sample in metrics.iter().flat_map(|metric| &metric.samples) {
             write_sample(&mut text, &name, sample);

@@ -9,7 +9,7 @@ async fn text(world: &std::sync::Arc<World>, number: u8, path: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_board_tells_of_itself_and_the_leader_of_the_cluster() {
+async fn nodes_export_their_metrics_and_the_leader_adds_the_clusters() {
     let world = World::new(2);
     world.add_board(2, FakeBoard { containers: vec![running()], ..FakeBoard::new(2) });
     create(&world.board(1), &with("/Name", json!("web"))).await;
@@ -26,7 +26,7 @@ async fn a_board_tells_of_itself_and_the_leader_of_the_cluster() {
 }
 
 #[tokio::test]
-async fn all_boards_can_be_asked_at_once_and_found_one_by_one() {
+async fn nodes_can_be_scraped_together_or_discovered() {
     let world = World::new(3);
     let all = text(&world, 2, "/metrics/cluster").await;
     for board in ["board1", "board2", "board3"] {

@@ -42,7 +42,7 @@ async fn names(board: &Client, filters: &Value) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_network_has_what_was_asked_for() {
+async fn a_network_has_the_requested_settings() {
     let world = World::new(2);
     let board = world.board(2);
     let mut request = overlay("back", "Labels", json!({"a": "b"}));
@@ -77,7 +77,7 @@ async fn a_network_has_what_was_asked_for() {
 }
 
 #[tokio::test]
-async fn a_network_without_a_driver_is_the_boards_alone() {
+async fn a_network_without_a_driver_is_local() {
     let world = World::new(2);
     let board = world.board(1);
     // As docker-py writes a network without anything.
@@ -114,7 +114,7 @@ async fn a_network_without_a_driver_is_the_boards_alone() {
 
 /// `docker network create -d macvlan` as people know it.
 #[tokio::test]
-async fn a_network_of_the_home_is_made_as_docker_makes_it() {
+async fn a_macvlan_network_is_created_as_in_docker() {
     let world = World::new(1);
     let board = world.board(1);
     let mut request = overlay("home", "Driver", json!("macvlan"));
@@ -135,7 +135,7 @@ async fn a_network_of_the_home_is_made_as_docker_makes_it() {
 }
 
 #[tokio::test]
-async fn what_networks_cannot_be_is_refused_and_changes_nothing() {
+async fn invalid_networks_are_rejected_without_changes() {
     let world = World::new(1);
     let board = world.board(1);
     let config = |config: Value| json!({"Driver": "default", "Options": {}, "Config": [config]});
@@ -206,7 +206,7 @@ async fn a_network_with_ipv6_shows_the_addresses_of_both_families() {
 }
 
 #[tokio::test]
-async fn an_encrypted_network_needs_a_kernel_for_it_on_every_board_that_is_there() {
+async fn encryption_needs_kernel_support_on_every_reachable_node() {
     let world = World::new(2);
     let give_key = |number: u8| {
         let mut description = node(&world.state(), number).description.clone();
@@ -268,7 +268,7 @@ async fn a_list_is_narrowed_as_docker_does() {
 }
 
 #[tokio::test]
-async fn what_every_board_has_can_be_used_and_not_removed() {
+async fn builtin_networks_are_usable_but_not_removable() {
     let world = World::new(1);
     let board = world.board(1);
     for name in ["bridge", "host", "none"] {
@@ -329,7 +329,7 @@ async fn a_network_goes_when_the_tasks_of_its_last_service_have_ended() {
 }
 
 #[tokio::test]
-async fn pruning_takes_what_nobody_uses() {
+async fn prune_removes_unused_networks() {
     let world = World::new(1);
     let board = world.board(1);
     for (name, labels) in [("old", json!({})), ("kept", json!({"keep": "1"})), ("used", json!({}))]

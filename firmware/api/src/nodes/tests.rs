@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::fixture::{World, node, node_id};
 
 #[tokio::test]
-async fn nodes_are_listed_narrowed_and_named() {
+async fn nodes_are_listed_filtered_and_named() {
     let world = World::new(3);
     let board = world.board(1);
     let nodes = board.get("/nodes").await.json();
@@ -118,7 +118,7 @@ fn some_node(pinned: Option<Role>) -> bramble_cluster::Node {
 }
 
 #[test]
-fn only_another_role_than_the_one_shown_pins_one() {
+fn only_a_role_change_pins_the_role() {
     for (pinned, asked, expected) in [
         (None, "worker", None),
         (None, "", None),

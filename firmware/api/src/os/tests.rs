@@ -9,7 +9,7 @@ fn lines(body: &[u8]) -> Vec<OsProgress> {
 }
 
 #[tokio::test]
-async fn each_board_tells_of_its_own_system_wherever_one_asks() {
+async fn os_status_is_available_through_any_node() {
     let world = World::new(3);
     let own: OsStatus =
         serde_json::from_value(world.board(1).get("/bramble/os").await.json()).expect("a status");
@@ -24,7 +24,7 @@ async fn each_board_tells_of_its_own_system_wherever_one_asks() {
 }
 
 #[tokio::test]
-async fn an_update_is_streamed_to_its_board_and_tells_how_it_goes() {
+async fn an_update_is_streamed_to_its_node_with_progress() {
     let world = World::new(2);
     for (board, path, version) in [
         (1, "/bramble/os".to_owned(), "9.1.0"),
@@ -41,7 +41,7 @@ async fn an_update_is_streamed_to_its_board_and_tells_how_it_goes() {
 }
 
 #[tokio::test]
-async fn a_trial_is_refused_in_the_boards_words() {
+async fn a_refused_trial_returns_the_nodes_error() {
     let world = World::new(2);
     let answer = world.board(1).send("POST", "/bramble/os/try", Vec::new()).await;
     assert_eq!((answer.status, answer.message()), (409, "there is nothing to try".to_owned()));
@@ -50,7 +50,7 @@ async fn a_trial_is_refused_in_the_boards_words() {
 }
 
 #[tokio::test]
-async fn a_board_that_is_no_appliance_says_so() {
+async fn a_linux_host_reports_that_it_is_not_an_appliance() {
     let world = World::new(3);
     let answer = world.board(3).send("POST", "/bramble/os", b"an update".to_vec()).await;
     assert_eq!(

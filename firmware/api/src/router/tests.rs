@@ -1,4 +1,4 @@
-//! What all routes have in common: who answers, whether there is a leader or not.
+//! Behaviour common to all routes, with and without a leader.
 
 use bramble_control::peer::JSON_BYTES;
 use serde_json::{Value, json};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::fixture::{World, create, web};
 
 #[tokio::test]
-async fn any_board_answers_and_the_leader_decides() {
+async fn any_node_forwards_to_the_leader() {
     let world = World::new(3);
     create(&world.board(3), &web()).await;
     world.lead(Some(2));
@@ -36,7 +36,7 @@ async fn web_sites_cannot_use_the_api() {
         assert_eq!(world.board(1).request(request).await.status, 403, "{method} {path}");
     }
     assert_eq!(world.board(1).get("/services/web").await.status, 200);
-    // Programs say something, too, where the protocol wants it.
+    // Non-browser WebSocket clients also send an origin.
     for (origin, status) in [("http://localhost", 404), ("http://localhost:8000", 403)] {
         let request = axum::http::Request::get("/containers/none/attach/ws");
         let request = request.header("Origin", origin).header("Upgrade", "websocket");
@@ -104,7 +104,7 @@ async fn bodies_are_bounded_and_json() {
 }
 
 #[tokio::test]
-async fn what_docker_has_and_bramble_has_not_is_said() {
+async fn unsupported_docker_endpoints_return_501() {
     let world = World::new(1);
     let answer = world.board(1).post("/plugins/pull", &json!({})).await;
     assert_eq!(answer.status, 501);

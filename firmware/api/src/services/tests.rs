@@ -1,4 +1,4 @@
-//! Services as clients ask for them.
+//! Tests of the service endpoints.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ async fn a_service_is_created_with_its_image_pinned() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_refused_by_name_and_changes_nothing() {
+async fn invalid_services_are_rejected_without_changes() {
     let world = World::new(1);
     let board = world.board(1);
     create(&board, &web()).await;
@@ -96,7 +96,7 @@ async fn a_service_waits_for_an_image_whose_registry_does_not_answer() {
 }
 
 #[tokio::test]
-async fn what_is_ignored_is_said() {
+async fn ignored_options_cause_warnings() {
     let world = World::new(1);
     let mut spec = web();
     spec["TaskTemplate"]["Resources"] = json!({"SwapBytes": 5});
@@ -226,7 +226,7 @@ async fn rollback_none_is_an_ordinary_update() {
 }
 
 #[tokio::test]
-async fn a_service_without_a_past_cannot_go_back() {
+async fn rollback_needs_a_previous_spec() {
     let world = World::new(1);
     let board = world.board(1);
     let id = create(&board, &web()).await;
@@ -264,7 +264,7 @@ async fn a_network_that_was_written_by_name_reads_well_and_stays_so() {
 }
 
 #[tokio::test]
-async fn who_pulls_a_services_image_is_remembered_and_shown_to_nobody() {
+async fn registry_credentials_are_stored_but_never_returned() {
     let world = World::new(3);
     // {"username":"me","password":"hunter2"}
     let login = "eyJ1c2VybmFtZSI6Im1lIiwicGFzc3dvcmQiOiJodW50ZXIyIn0";
@@ -273,7 +273,7 @@ async fn who_pulls_a_services_image_is_remembered_and_shown_to_nobody() {
         let request = request.header("X-Registry-Auth", login);
         request.body(Body::from(spec.to_string())).expect("a request")
     };
-    // By a board that does not lead: it passes the log-in on.
+    // A follower forwards the credentials.
     let board = world.board(2);
     let created = board.request(request("/services/create", login, &web())).await;
     assert_eq!(created.status, 201, "{}", created.message());

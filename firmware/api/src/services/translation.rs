@@ -1,4 +1,4 @@
-//! The translation is complete in both directions: what the cluster knows survives JSON.
+//! Round-trip tests between the cluster's types and JSON.
 
 use std::{sync::Arc, time::Duration};
 
@@ -375,7 +375,7 @@ fn docker_request() -> serde_json::Value {
 }
 
 #[test]
-fn what_docker_sends_is_understood_whole() {
+fn dockers_request_is_parsed_completely() {
     let request = docker_request();
     let read: Wire = serde_json::from_value(request.clone()).expect("the shape is Docker's");
     let spec = read.into_cluster(None).expect("valid");
@@ -412,7 +412,7 @@ fn a_monitor_of_zero_is_understood_although_dockers_client_cannot_write_it() {
     assert_eq!(monitor(stack.clone(), json!({"Parallelism": 2}), 5), five);
     assert_eq!(monitor(json!({}), json!({"Parallelism": 2}), 5), five);
     assert_eq!(monitor(json!({}), serde_json::Value::Null, 5), five);
-    // What is written is meant, and a zero stays until it is overwritten.
+    // An explicit value wins, and a zero persists until overwritten.
     assert_eq!(monitor(stack.clone(), json!({"Parallelism": 2, "Monitor": 0}), 5), none);
     assert_eq!(monitor(stack, json!({"Parallelism": 2}), 0), none);
     assert_eq!(monitor(json!({}), json!({"Monitor": 1_000_000_000}), 0), Duration::from_secs(1));
@@ -431,7 +431,7 @@ fn refusal(pointer: &str, value: serde_json::Value) -> String {
 }
 
 #[test]
-fn what_is_wrong_is_named_with_the_way_out() {
+fn errors_name_the_field_and_the_expected_value() {
     assert_eq!(
         refusal("/EndpointSpec/Ports/0/PublishedPort", json!(70_000)),
         "invalid EndpointSpec.Ports[0].PublishedPort: 70000 is out of range: expected a port from \

@@ -29,7 +29,7 @@ fn request(compose: &str) -> Value {
     json!({"Compose": compose, "Files": {"secrets/key.txt": "aHVudGVyMg=="}})
 }
 
-/// `action kind name` of each change that a board answers.
+/// `action kind name` of each change in a response.
 fn changes(answer: &Answer) -> Vec<String> {
     assert_eq!(answer.status, 200, "{}", String::from_utf8_lossy(&answer.body));
     let answer = answer.json();
@@ -43,7 +43,7 @@ async fn services(board: &Client) -> usize {
 }
 
 #[tokio::test]
-async fn a_stack_is_planned_deployed_changed_and_removed_by_any_board() {
+async fn a_stack_is_planned_deployed_changed_and_removed_on_any_node() {
     let world = World::new(2);
     let board = world.board(2);
     let all = [
@@ -98,7 +98,7 @@ async fn a_stack_is_planned_deployed_changed_and_removed_by_any_board() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_sent_stack_is_named_and_nothing_is_made() {
+async fn an_invalid_stack_is_rejected_without_changes() {
     let world = World::new(1);
     let board = world.board(1);
     let no_number = COMPOSE.replace("replicas: 2", "replicas: two");
@@ -131,7 +131,7 @@ async fn what_is_wrong_with_a_sent_stack_is_named_and_nothing_is_made() {
 }
 
 #[test]
-fn an_access_that_may_only_read_sees_stacks_and_changes_none() {
+fn read_only_credentials_cannot_change_stacks() {
     let rights: Vec<_> =
         super::routes().routes.into_iter().map(|it| (it.path, it.permission)).collect();
     let expected = [

@@ -65,7 +65,7 @@ async fn the_certificate_authority_is_replaced_and_clients_see_how_far_that_is()
     let description = NodeDescription { authority: digest, ..description };
     world.apply(vec![Command::DescribeNode { id, description }]);
     assert_eq!(infos().await, [swarm["TLSInfo"].clone(), before]);
-    // Whoever changes something else changes nothing about it.
+    // An unrelated update leaves the CA unchanged.
     let (spec, path) = specification(&board).await;
     assert_eq!(board.post(&path, &spec).await.status, 200);
     assert_eq!(board.get("/swarm").await.json()["TLSInfo"], swarm["TLSInfo"]);
@@ -102,7 +102,7 @@ async fn managers_are_locked_with_a_key_that_can_be_seen_and_replaced() {
 }
 
 #[tokio::test]
-async fn a_locked_manager_serves_what_is_its_own_until_somebody_has_the_key() {
+async fn a_locked_manager_serves_only_local_routes_until_unlocked() {
     let world = World::new(2);
     let locked_with = Mutex::new(Some(UnlockKey([7; 32])));
     world.add_board(2, FakeBoard { locked_with, ..FakeBoard::new(2) });
@@ -131,7 +131,7 @@ async fn a_locked_manager_serves_what_is_its_own_until_somebody_has_the_key() {
 }
 
 #[tokio::test]
-async fn another_unlock_key_is_answered_when_a_quorum_has_written_it_down() {
+async fn unlock_key_rotation_waits_for_a_quorum_to_persist_it() {
     let world = World::new(3);
     let slow: Vec<Arc<AtomicBool>> = (1..=3).map(|_| Arc::default()).collect();
     for (number, slow) in (1..).zip(&slow) {
@@ -160,7 +160,7 @@ async fn another_unlock_key_is_answered_when_a_quorum_has_written_it_down() {
 }
 
 #[tokio::test]
-async fn the_swarm_says_where_networks_get_their_addresses_from() {
+async fn the_swarm_reports_its_address_pools() {
     let world = World::new(1);
     let board = world.board(1);
     let swarm = board.get("/swarm").await.json();
@@ -201,7 +201,7 @@ async fn a_manager_leaves_only_by_force() {
 }
 
 #[tokio::test]
-async fn who_leaves_by_force_is_kept_by_nobody() {
+async fn a_forced_leave_needs_no_quorum() {
     let world = World::new(3);
     world.lead(None);
     assert_eq!(world.board(2).post("/swarm/leave?force=1", &Value::Null).await.status, 200);
@@ -217,7 +217,7 @@ fn apart(number: u8) -> FakeBoard {
 }
 
 #[tokio::test]
-async fn a_board_without_a_cluster_serves_what_is_its_own_and_founds_one() {
+async fn a_standalone_node_serves_local_routes_and_bootstraps_a_cluster() {
     let world = World::new(2);
     world.add_board(2, apart(2));
     let board = world.board(2);
@@ -230,7 +230,7 @@ async fn a_board_without_a_cluster_serves_what_is_its_own_and_founds_one() {
         assert_eq!(board.get(path).await.status, 200, "{path}");
     }
     assert_eq!(board.get("/networks/host").await.status, 200);
-    // Clients ask so before they create one.
+    // Clients look a network up before creating it.
     let unknown = board.get("/networks/app_default").await;
     assert_eq!(
         (unknown.status, unknown.message().as_str()),
@@ -272,7 +272,7 @@ async fn a_cluster_that_formed_itself_is_claimed_once() {
 }
 
 #[tokio::test]
-async fn a_member_is_told_what_it_is_by_its_clusters_token_once() {
+async fn a_join_token_sets_an_existing_members_role_once() {
     let world = World::new(3);
     let tokens = world.board(1).get("/swarm").await.json()["JoinTokens"].clone();
     let join = |token: &Value| json!({"RemoteAddrs": ["10.0.0.1:2377"], "JoinToken": token});
@@ -292,7 +292,7 @@ async fn a_member_is_told_what_it_is_by_its_clusters_token_once() {
 }
 
 #[tokio::test]
-async fn a_wrong_token_is_refused_in_words() {
+async fn an_invalid_token_is_rejected_with_a_reason() {
     let world = World::new(2);
     let board = world.board(2);
     let join = |token: &str| json!({"RemoteAddrs": ["10.0.0.1"], "JoinToken": token});
@@ -329,7 +329,7 @@ fn settings_survive_an_update_that_does_not_name_them() {
         ..ClusterSpec::default()
     };
     assert_eq!(SwarmSpec::from_cluster(&spec).into_cluster(&spec), Ok(spec.clone()));
-    // Docker's client does not know of what is ours, and drops it.
+    // Docker's client drops Bramble's extension fields.
     let by_docker =
         SwarmSpec { shared_address: None, hold_updates: None, ..SwarmSpec::from_cluster(&spec) };
     assert_eq!(by_docker.into_cluster(&spec), Ok(spec.clone()));
@@ -341,7 +341,7 @@ fn settings_survive_an_update_that_does_not_name_them() {
 }
 
 #[tokio::test]
-async fn a_boards_settings_name_the_shared_address_of_a_cluster_that_has_none() {
+async fn node_settings_supply_a_missing_floating_ip() {
     let world = World::new(2);
     let control = world.control(2);
     for (address, reason) in [

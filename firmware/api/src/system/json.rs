@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::prefix::{API_VERSION, MIN_API_VERSION};
 
-/// The architecture as Go names it, where the kernel says it otherwise.
+/// Converts the kernel's architecture name to Go's.
 fn go_architecture(machine: &str) -> &str {
     match machine {
         "x86_64" => "amd64",

@@ -3,7 +3,7 @@ use serde_json::json;
 use crate::fixture::{World, node_id};
 
 #[tokio::test]
-async fn a_ping_says_what_docker_needs_to_know() {
+async fn ping_returns_dockers_headers() {
     let world = World::new(1);
     let answer = world.board(1).send("HEAD", "/_ping", Vec::new()).await;
     assert_eq!(answer.status, 200);

@@ -4,7 +4,7 @@ use serde_json::json;
 use crate::fixture::{World, create, node_id, with};
 
 #[tokio::test]
-async fn tasks_are_counted_and_narrowed() {
+async fn tasks_are_counted_and_filtered() {
     let world = World::new(2);
     let board = world.board(1);
     let id = create(&board, &with("/Labels", json!({"com.docker.stack.namespace": "shop"}))).await;
@@ -44,7 +44,7 @@ async fn tasks_are_counted_and_narrowed() {
 }
 
 #[tokio::test]
-async fn a_jobs_task_says_which_run_it_is_of() {
+async fn a_job_task_reports_its_iteration() {
     let world = World::new(1);
     let board = world.board(1);
     let job = json!({"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}});
@@ -58,7 +58,7 @@ async fn a_jobs_task_says_which_run_it_is_of() {
 }
 
 #[tokio::test]
-async fn a_task_that_an_update_never_reached_is_up_to_date_when_it_is_taken_back() {
+async fn a_task_that_an_update_never_reached_is_up_to_date_after_rollback() {
     let world = World::new(1);
     let board = world.board(1);
     let mut spec = with("/Labels", json!({}));

@@ -46,7 +46,7 @@ async fn a_request_gets_through_by_service_and_by_port() {
 }
 
 #[tokio::test]
-async fn a_program_that_does_not_listen_is_named_with_its_board() {
+async fn a_task_that_does_not_listen_is_reported_with_its_node() {
     let world = World::new(2);
     let service = create(&world.board(1), &published()).await;
     world.run_task(service, 1, 1);
@@ -60,7 +60,7 @@ async fn a_program_that_does_not_listen_is_named_with_its_board() {
          that the program listens on that port, and not only on 127.0.0.1"
     );
     assert!(!is_working);
-    // The other board sees no fault: it is asked by its id.
+    // A trace from the other node, selected by ID, succeeds.
     let from = format!("web&node={}", crate::fixture::node_id(1));
     let (trace, _, is_working) = trace(&world.board(2), &from).await;
     assert_eq!((&trace["board"], is_working), (&json!("board1"), true));
@@ -80,7 +80,7 @@ async fn a_task_that_waits_says_why() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_said() {
+async fn unknown_targets_are_reported() {
     let world = World::new(1);
     create(&world.board(1), &published()).await;
     for (to, expected) in [

@@ -49,7 +49,7 @@ async fn volumes_are_created_listed_inspected_and_removed() {
 }
 
 #[tokio::test]
-async fn what_makes_no_sense_is_refused() {
+async fn invalid_volumes_are_rejected() {
     let world = World::new(1);
     let board = world.board(1);
     for (asked, status, word) in [
@@ -66,7 +66,7 @@ async fn what_makes_no_sense_is_refused() {
 }
 
 #[tokio::test]
-async fn the_volumes_of_all_boards_are_listed_and_reached_from_any() {
+async fn volumes_of_all_nodes_are_reachable_from_any_node() {
     let world = World::new(2);
     for (number, name) in [(1, "films"), (2, "songs"), (2, "films")] {
         let board = world.board(number);
@@ -85,7 +85,7 @@ async fn the_volumes_of_all_boards_are_listed_and_reached_from_any() {
 }
 
 #[tokio::test]
-async fn a_volume_comes_back_from_its_archive_on_another_board() {
+async fn a_volume_archive_is_restored_on_another_node() {
     let world = World::new(2);
     let board = world.board(1);
     let files = |volume: &Value| {

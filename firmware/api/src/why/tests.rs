@@ -9,7 +9,7 @@ async fn why(world: &std::sync::Arc<World>, name: &str) -> Value {
 }
 
 #[tokio::test]
-async fn services_tasks_and_boards_are_explained_by_whatever_name_people_have() {
+async fn services_tasks_and_nodes_are_explained_by_name_or_id() {
     let world = World::new(2);
     let service = create(&world.board(1), &with("/Name", json!("web"))).await;
     let task = world.run_task(service, 1, 1);
@@ -33,7 +33,7 @@ async fn services_tasks_and_boards_are_explained_by_whatever_name_people_have() 
 }
 
 #[tokio::test]
-async fn a_cluster_that_cannot_decide_says_so_first() {
+async fn quorum_loss_is_reported_first() {
     let world = World::new(3);
     create(&world.board(1), &with("/Name", json!("web"))).await;
     world.lead(None);
