@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_others_wrote_is_text_and_nothing_else() {
+    fn untrusted_text_is_escaped() {
         let view = View {
             host: "bramble.local",
             port: 2_376,

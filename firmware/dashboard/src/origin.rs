@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_a_stranger_can_have_is_refused() {
+    fn publicly_registrable_host_names_are_rejected() {
         for host in ["bramble.local", "pi-1.local:7443", "192.168.1.5", "[fd00::1]:7443", "pi-1"] {
             assert!(checked(Method::GET, &[("host", host)]), "{host}");
         }
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn only_our_own_forms_change_anything() {
+    fn changes_require_the_same_origin() {
         let host = ("host", "bramble.local");
         let post = |header| checked(Method::POST, &[host, header]);
         assert!(post(("origin", "https://bramble.local")));
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_commands_name_the_board_as_the_visitor_does() {
+    fn commands_use_the_requests_host() {
         let of = |value| {
             let value = header::HeaderValue::from_static(value);
             host(&HeaderMap::from_iter([(header::HOST, value)])).to_owned()

@@ -1,4 +1,4 @@
-//! A browser's way over the page, by TLS.
+//! Tests of the dashboard over TLS.
 
 mod downloads;
 mod sessions;
@@ -24,14 +24,14 @@ use crate::{certificate::DashboardCertificate, router};
 
 const HOST: &str = "bramble.local";
 
-/// A board that serves its page, and a browser that trusts it.
+/// A node's dashboard and a client that trusts its certificate.
 struct Visit {
     address: SocketAddr,
     browser: TlsConnector,
     serving: AbortHandle,
 }
 
-/// What the board answered.
+/// An HTTP response.
 struct Answer {
     status: u16,
     head: String,
@@ -52,7 +52,7 @@ impl Answer {
     }
 }
 
-/// An address of this machine that the page does not serve.
+/// A local address that the dashboard rejects.
 const SHUT_OUT: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
 impl Visit {
@@ -108,7 +108,7 @@ impl Visit {
     async fn send(&self, request: String) -> Answer {
         let mut stream = self.open(&request).await;
         let mut answer = Vec::new();
-        // The board need not say goodbye.
+        // The server may close without a TLS `close_notify`.
         let _ = stream.read_to_end(&mut answer).await;
         let end = answer.windows(4).position(|end| end == b"\r\n\r\n").expect("a head");
         let head = String::from_utf8_lossy(&answer[..end]).into_owned();
@@ -141,9 +141,9 @@ impl Drop for Visit {
 }
 
 #[tokio::test]
-async fn the_first_visitor_chooses_the_password_and_downloads_an_access() {
+async fn the_first_visitor_sets_the_password_and_downloads_credentials() {
     let world = World::new(2);
-    // A board that does not lead, so that the leader is asked.
+    // Use a follower to exercise forwarding.
     let visit = Visit::begin(&world, 2).await;
     let first = visit.get("/").await;
     assert_eq!(first.status, 200, "{}", first.text());
@@ -186,7 +186,7 @@ async fn the_first_visitor_chooses_the_password_and_downloads_an_access() {
 }
 
 #[tokio::test]
-async fn a_browser_that_signed_in_uses_the_api_until_its_access_is_withdrawn() {
+async fn a_session_can_use_the_api_until_revoked() {
     let world = World::new(2);
     let visit = Visit::begin(&world, 2).await;
     visit.post("/password", "password=open+sesame&again=open+sesame").await;
@@ -212,7 +212,7 @@ async fn a_browser_that_signed_in_uses_the_api_until_its_access_is_withdrawn() {
 }
 
 #[tokio::test]
-async fn whoever_guesses_has_to_wait_and_nobody_else() {
+async fn failed_logins_are_throttled_per_client() {
     let world = World::new(1);
     let visit = Visit::begin(&world, 1).await;
     visit.post("/password", "password=open+sesame&again=open+sesame").await;
@@ -228,7 +228,7 @@ async fn whoever_guesses_has_to_wait_and_nobody_else() {
 }
 
 #[tokio::test]
-async fn another_leader_gives_nobody_more_guesses() {
+async fn a_leader_change_does_not_reset_login_throttling() {
     let world = World::new(3);
     let visit = Visit::begin(&world, 1).await;
     visit.post("/password", "password=open+sesame&again=open+sesame").await;
@@ -243,7 +243,7 @@ async fn another_leader_gives_nobody_more_guesses() {
 }
 
 #[tokio::test]
-async fn other_web_sites_cannot_use_the_page() {
+async fn cross_site_requests_are_rejected() {
     let world = World::new(1);
     let visit = Visit::begin(&world, 1).await;
     let form = "password=open+sesame&again=open+sesame";
@@ -255,10 +255,10 @@ async fn other_web_sites_cannot_use_the_page() {
 }
 
 #[tokio::test]
-async fn after_an_hour_the_password_comes_from_a_card() {
+async fn password_setup_closes_after_an_hour() {
     let world = World::new(1);
     world.pass_an_hour();
-    // The first entry is of the second after the founding.
+    // The first entry is dated one second after bootstrap.
     world.pass_an_hour();
     let visit = Visit::begin(&world, 1).await;
     assert!(visit.get("/").await.text().contains("can set one only during"));
@@ -267,9 +267,9 @@ async fn after_an_hour_the_password_comes_from_a_card() {
     assert_eq!(visit.post("/access", "name=laptop&password=open+sesame").await.status, 409);
 }
 
-/// A card has the page at port 443, too, which the firewall leaves to services.
+/// An appliance also serves the dashboard on port 443, which the firewall leaves open for services.
 #[tokio::test]
-async fn a_container_of_the_board_does_not_get_as_far_as_the_handshake() {
+async fn local_containers_are_rejected_before_the_handshake() {
     let visit = Visit::begin(&World::new(1), 1).await;
     let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
     socket.bind((SHUT_OUT, 0).into()).expect("the address is this machine's");
