@@ -35,7 +35,7 @@ pub trait OperatingSystem: Send + Sync + 'static {
     fn end(&self, power: Power) -> Result<(), NodeError>;
 }
 
-/// What follows a shutdown.
+/// The action after a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Power {
     /// The node reboots.

@@ -19,7 +19,7 @@ pub const SAMPLES: usize = 360;
 /// The most services with a history. Those that ran least recently are dropped first.
 const SERVICES: usize = 256;
 
-/// What the tasks of one service use on this node.
+/// The resource usage of one service's tasks on this node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ServiceSample {
     /// Thousandths of one core.

@@ -38,7 +38,7 @@ pub const COVERAGE_ROUTE: &str = "/bramble/backups/coverage";
 /// Keeps listings and explanations usable while a target hangs.
 const BRIEF_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the cluster state says about the backups of volumes, by volume ID.
+/// The backup coverage recorded in the cluster state, by volume ID.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Coverage {

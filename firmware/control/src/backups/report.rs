@@ -31,7 +31,7 @@ use crate::{
 /// The route of [`local`].
 pub const LOCAL_ROUTE: &str = "/bramble/storage/local";
 
-/// What only a volume's own node knows, by volume name.
+/// Details available only on a volume's node, by volume name.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LocalReport {

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lines_come_by_time_and_errors_at_once() {
+    async fn lines_are_ordered_by_time_and_errors_are_immediate() {
         let broken = stream::iter([Err(ControlError::Unavailable("gone".to_owned()))]).boxed();
         let streams = vec![entries(1, &[1, 4, 6]), entries(2, &[]), broken, entries(3, &[2, 3, 9])];
         let merged: Vec<_> = by_time(streams).collect().await;

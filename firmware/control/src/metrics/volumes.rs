@@ -8,7 +8,7 @@ use crate::{
     volumes::status::{self, Observations},
 };
 
-/// What the catalog records. Only the leader reports these.
+/// Metrics from the catalog. Only the leader reports these.
 pub(super) fn of_leader(state: &ClusterState) -> [Metric; 3] {
     let mut states =
         Metric::gauge("bramble_volume_state", "1 for the state of a replicated volume.");
@@ -27,7 +27,7 @@ pub(super) fn of_leader(state: &ClusterState) -> [Metric; 3] {
     [states, copies, sizes]
 }
 
-/// What this node observes of its copies, which needs no leader.
+/// Metrics of this node's copies, available without a leader.
 pub(super) fn of_node(control: &Control) -> [Metric; 4] {
     let mut connected =
         Metric::gauge("bramble_volume_connected", "Whether the other copy is connected.");

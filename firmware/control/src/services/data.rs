@@ -256,7 +256,7 @@ fn changed_options<'a>(
     })
 }
 
-/// Says which data a service with several tasks does not share between nodes.
+/// Warns about data that a service with several tasks does not share between nodes.
 pub fn copy_warning(state: &ClusterState, spec: &ServiceSpec) -> Option<String> {
     let is_replicated = |name: &str| {
         state.volumes().replicated().any(|(it, _)| !it.is_superseded && it.copy.name == name)

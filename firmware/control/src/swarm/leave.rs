@@ -40,7 +40,7 @@ fn check(control: &Control, nodes: &[Node]) -> Result<(), ControlError> {
     let own = nodes.iter().find(|node| node.id == control.cluster.node.to_string());
     let is_manager = match own {
         Some(own) => own.manager_status.is_some(),
-        // Without a node list, the Raft log tells.
+        // Without a node list, fall back to Raft membership.
         None => control.cluster.leadership.borrow().is_voter(control.cluster.node),
     };
     if !is_manager {

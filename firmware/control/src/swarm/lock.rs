@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Control, ControlError, peer::query_all, random::random};
 
-/// What every unlock key begins with.
+/// The prefix of every unlock key.
 const PREFIX: &str = "SWMKEY-1-";
 
 /// The route of a manager's lock status.

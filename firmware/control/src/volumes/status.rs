@@ -16,10 +16,10 @@ pub const ROUTE: &str = "/bramble/replicated-volumes";
 /// The route on which a node serves [`local`] to other nodes.
 pub const LOCAL_ROUTE: &str = "/bramble/mirrors";
 
-/// What nodes observe of their copies. It changes too often for the log.
+/// The observed status of each copy. It changes too often for the Raft log.
 pub type Observations = BTreeMap<(VolumeId, NodeId), MirrorStatus>;
 
-/// What this node observes of its copies.
+/// The status of this node's copies.
 pub fn local(control: &Control) -> Vec<(VolumeId, MirrorStatus)> {
     control.mirrors.status().into_iter().collect()
 }

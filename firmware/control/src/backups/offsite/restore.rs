@@ -255,7 +255,7 @@ fn unfinished(state: &ClusterState) -> BTreeSet<OperationId> {
     state.locking_operations().filter(is_offsite).map(|operation| operation.batch).collect()
 }
 
-/// What still needs the owner, apart from what the batch has reported.
+/// Warnings for the administrator that the batch has not already reported.
 fn remaining(state: &ClusterState, batch: OperationId) -> Vec<String> {
     let mut warnings = Vec::new();
     for volume in state.volumes().all().values() {

@@ -43,7 +43,7 @@ pub struct Capture {
     pub(super) participant: Participant,
 }
 
-/// Tells a node's scheduler of a complete backup. With `keep`, the node applies retention.
+/// Notifies a node's scheduler of a complete backup. With `keep`, the node applies retention.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Finish {
     pub(super) target: String,
