@@ -1,7 +1,8 @@
-//! No circle of imports between the files of a crate: who reads a file can read what it needs first.
+//! Rejects import cycles between the files of a crate, so that they can be read in dependency
+//! order.
 //!
-//! One subject may be spread over files, as Rust does it: a file may name what those above it define
-//! (`join/server.rs` what `join.rs` does), and one that adds methods to a type may name the type.
+//! There are two exemptions: a module may use its ancestors' items (`join/server.rs` those of
+//! `join.rs`), and a file with an `impl` block may import that type.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -65,7 +66,7 @@ fn cycle_through(files: &Files, start: &str) -> Option<Vec<Name>> {
     shortest_circle(&imports, &start)
 }
 
-/// The shortest way along the imports from a file back to itself, written from its first by name.
+/// The shortest import cycle through a file, starting at its alphabetically first member.
 fn shortest_circle(imports: &Files, start: &Name) -> Option<Vec<Name>> {
     let mut seen = BTreeSet::new();
     let mut ways = VecDeque::from([vec![start.clone()]]);
@@ -83,7 +84,7 @@ fn shortest_circle(imports: &Files, start: &Name) -> Option<Vec<Name>> {
     None
 }
 
-/// The file that defines what a name stands for. Files that only pass it on are followed, some steps.
+/// The file that defines a name, following a limited number of re-exports.
 fn file_of(files: &Files, name: &[String], steps: usize) -> Name {
     let length = (0..=name.len()).rev().find(|length| files.contains_key(&name[..*length]));
     let (file, rest) = name.split_at(length.unwrap_or(0));
@@ -127,7 +128,7 @@ fn read_names<'text>(text: &'text str, from: &[String], names: &mut BTreeSet<Nam
     if let Some(mut rest) = text.strip_prefix('{') {
         while !rest.is_empty() && !rest.starts_with('}') {
             let after = read_names(rest.trim_start(), from, names);
-            // `as` and the like say nothing of where a name comes from.
+            // Skip `as` renames, which do not affect the origin.
             rest = after.trim_start_matches(|letter| letter != ',' && letter != '}');
             rest = rest.trim_start_matches(',').trim_start();
         }

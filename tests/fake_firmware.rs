@@ -31,11 +31,11 @@ pub enum Reset {
     Power,
     /// The kernel rebooted.
     Reboot,
-    /// The watchdog bit.
+    /// The watchdog expired.
     Watchdog,
 }
 
-/// What a machine starts with.
+/// The selected boot files and settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Boot {
     /// The kernel's file.
@@ -48,11 +48,11 @@ pub struct Boot {
     pub slot: Slot,
     /// Whether the flag chose it.
     pub is_trial: bool,
-    /// Seconds until the watchdog bites unless somebody feeds it.
+    /// The watchdog timeout in seconds.
     pub watchdog_seconds: Option<u32>,
 }
 
-/// What survives a reset, in a file beside the image.
+/// State that survives a reset, stored beside the image.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct Memory {
@@ -94,7 +94,7 @@ impl FakeFirmware {
         self.keep(&Memory { try_once: true })
     }
 
-    /// Starts the machine: puts kernel and initramfs into the folder `into`.
+    /// Starts the machine: puts kernel and initramfs into the directory `into`.
     pub fn boot(&self, reset: Reset, into: &Path) -> io::Result<Boot> {
         let image = Image::open(&self.image)?;
         let mut memory = self.recall();
@@ -129,7 +129,7 @@ impl FakeFirmware {
         })
     }
 
-    /// Takes a request away and says whether there may be one.
+    /// Clears any request and advertises whether the flag is supported.
     fn leave_offer(&self, image: &Image) -> io::Result<()> {
         let wanted = match self.has_flag {
             true => emulator::sector(emulator::OFFER),
@@ -151,7 +151,7 @@ impl FakeFirmware {
     }
 }
 
-/// What `autoboot.txt` says, read anew: not with the code that wrote it.
+/// Parses `autoboot.txt` independently of the code that writes it.
 fn boot_partition(image: &Image, is_trial: bool) -> io::Result<u32> {
     let text = image.text(1, "autoboot.txt")?;
     let text = text.get(..512).unwrap_or(&text);

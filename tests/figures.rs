@@ -5,7 +5,7 @@ use std::{env, fmt::Display, fs::OpenOptions, io::Write, str::FromStr, time::Dur
 
 use crate::benchmarks::Catalog;
 
-/// Names the file that figures are noted in, one a line.
+/// The variable that names the measurements file, which has one value per line.
 const NOTES: &str = "BRAMBLE_FIGURES";
 
 /// Records a measurement of the benchmark `id`.
@@ -22,26 +22,26 @@ pub fn tell(id: &str, figure: f64, unit: &str) {
     }
 }
 
-/// Whether this run is for the figures' sake.
+/// Whether this run records measurements.
 pub fn are_wanted() -> bool {
     env::var_os(NOTES).is_some()
 }
 
-/// How often to repeat what is measured: to see that it works at all, once is enough.
+/// The number of repetitions: one unless measurements are requested.
 pub fn rounds(for_a_figure: usize) -> usize {
     if are_wanted() { for_a_figure } else { 1 }
 }
 
-/// The length of a campaign, from the environment; in the check it is `short`.
+/// The length of a soak test from the environment, or `short` by default.
 ///
 /// # Panics
-/// If the variable holds something else.
+/// If the variable is invalid.
 pub fn length<T: FromStr + Display>(variable: &str, short: T) -> T {
     let Ok(text) = env::var(variable) else { return short };
     text.parse().unwrap_or_else(|_| panic!("{variable}: `{text}` is no number such as {short}"))
 }
 
-/// The middle one of some times, in seconds.
+/// The median in seconds.
 pub fn median(mut all: Vec<Duration>) -> f64 {
     all.sort();
     all[all.len() / 2].as_secs_f64()

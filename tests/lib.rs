@@ -1,5 +1,5 @@
-//! The tests that are wider than one crate: the shape of the source tree, consensus
-//! under faults, real clusters of virtual boards, the layer for Yocto.
+//! The tests that are wider than one crate: the shape of the source tree, consensus under faults,
+//! real clusters of virtual nodes, the layer for Yocto.
 
 pub mod benchmarks;
 pub mod fake_firmware;

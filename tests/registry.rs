@@ -1,12 +1,11 @@
-//! Debian's registry, which tests have images come from.
+//! Debian's registry, from which tests pull images.
 
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
-/// Writes what `docker-registry serve` is to be told: it keeps its images in the folder and answers at the
-/// address. `more` is added.
+/// Writes a `docker-registry serve` configuration with storage in `folder`, and appends `more`.
 ///
 /// # Panics
 /// If it cannot be written.

@@ -1,5 +1,5 @@
-//! The shape of the source tree: who may import whom, how long a file may grow, which names and
-//! marks are refused. The import table is the code map in ARCHITECTURE.md.
+//! Source tree rules: allowed imports, file length, and banned names and markers. The import table
+//! is the code map in ARCHITECTURE.md.
 
 mod circles;
 mod manual;
@@ -30,7 +30,7 @@ const CONFINED: &[(&str, &[&str], &str)] = &[
     ),
 ];
 
-/// What the pure crates may not name: they have no clock, randomness, files, threads or tasks.
+/// Names banned in the pure crates, which have no clock, randomness, files, threads or tasks.
 const IMPURE: &[&str] = &[
     "tokio",
     "std::fs",
@@ -46,7 +46,7 @@ const IMPURE: &[&str] = &[
     "getrandom",
 ];
 
-/// File names that say nothing of what is inside.
+/// Undescriptive file names.
 const BANNED_NAMES: &[&str] = &["utils", "util", "helpers", "common", "misc", "manager", "mod"];
 
 /// Marks of unfinished work.
@@ -188,7 +188,7 @@ fn unsafe_code_is_only_where_the_kernel_demands_it() {
     }
 }
 
-/// Each costs everybody who builds, and the next reader, who looks for what it is there for.
+/// Unused dependencies slow builds and mislead readers.
 #[test]
 fn every_dependency_is_named_in_the_source() {
     let workspace = manifest(&root());

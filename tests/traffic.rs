@@ -13,10 +13,10 @@ use std::{
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-/// A request whose first packet is lost has failed: it is given up before that is sent again.
+/// Shorter than TCP's first retransmission, so a lost first packet fails the request.
 pub const FIRST_TRY: Duration = Duration::from_millis(900);
 
-/// Does something on a network, by a thread of its own.
+/// Runs `act` on a new thread in a network namespace.
 pub fn on<T: Send + 'static>(
     network: &Path,
     act: impl FnOnce() -> T + Send + 'static,
@@ -28,19 +28,19 @@ pub fn on<T: Send + 'static>(
     })
 }
 
-/// Puts this thread on a network.
+/// Moves this thread to a network namespace.
 pub fn enter(network: &Path) {
     let network = File::open(network).expect("the network is there");
     let kind = Some(LinkNameSpaceType::Network);
     move_into_link_name_space(network.as_fd(), kind).expect("the thread is on the network");
 }
 
-/// The page that a server has.
+/// Fetches `/` from a server.
 pub fn fetch(from: SocketAddr, patience: Duration) -> io::Result<String> {
     page(TcpStream::connect_timeout(&from, patience)?, patience)
 }
 
-/// The same by a connection that is made.
+/// Fetches `/` over an open connection.
 pub fn page(mut stream: TcpStream, patience: Duration) -> io::Result<String> {
     stream.set_read_timeout(Some(patience))?;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
@@ -52,7 +52,7 @@ pub fn page(mut stream: TcpStream, patience: Duration) -> io::Result<String> {
     }
 }
 
-/// Somebody who asks the same again and again, at a steady pace however long answers take.
+/// Repeats a request at a fixed rate, regardless of latency.
 #[derive(Debug)]
 pub struct Asker<T> {
     goes_on: mpsc::Sender<()>,
@@ -60,7 +60,7 @@ pub struct Asker<T> {
 }
 
 impl<T: Send + 'static> Asker<T> {
-    /// Begins on a network.
+    /// Starts in a network namespace.
     pub fn begin(
         network: &Path,
         pace: Duration,
@@ -79,7 +79,7 @@ impl<T: Send + 'static> Asker<T> {
         Self { goes_on, asking }
     }
 
-    /// When each question was asked, and its answer.
+    /// Stops and returns each request's start time and result.
     pub fn end(self) -> Vec<(Instant, T)> {
         drop(self.goes_on);
         self.asking.join().expect("all were asked")
@@ -92,8 +92,8 @@ impl Asker<io::Result<String>> {
         Self::begin(network, pace, move || fetch(from, FIRST_TRY))
     }
 
-    /// The seconds from a fault to the last request that failed, and which share of those in between did.
-    /// A refusal is none of the network's: a program that has just started does not listen yet.
+    /// The seconds from a fault to the last failed request, and the failure ratio in between.
+    /// Refused connections do not count, because a new process may not be listening yet.
     pub fn outage(self, fault: Instant) -> (f64, f64) {
         let asked = self.end();
         let is_lost = |error: &io::Error| error.kind() != io::ErrorKind::ConnectionRefused;

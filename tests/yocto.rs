@@ -1,10 +1,9 @@
-//! The layer for Yocto and this workspace, held together: bitbake fetches every crate by itself, so
-//! it must know them all. `cargo yocto-crates` prints what `bitbake -c update_crates bramble` would
-//! write, byte for byte.
+//! Keeps the Yocto layer in sync with the workspace, because bitbake fetches each crate itself.
+//! `cargo yocto-crates` prints exactly what `bitbake -c update_crates bramble` would write.
 
 use std::{error::Error, fmt::Write};
 
-/// Where the crates come from, as `Cargo.lock` says it; others are ours and need no fetching.
+/// The registry as named in `Cargo.lock`. Other crates are local and need no fetching.
 const REGISTRY: &str = "crates.io";
 
 /// The text of `bramble-crates.inc` for a lock file.

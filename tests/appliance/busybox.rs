@@ -1,4 +1,4 @@
-//! The image that tests run inside machines: busybox, for a machine's processor.
+//! The image that tests run inside machines: busybox, for a machine's CPU.
 
 use std::{fs::File, io::BufWriter, path::Path};
 
@@ -17,8 +17,8 @@ const PROGRAMS: &[&str] = &[
     "sort", "stat", "sync", "tail", "test", "tr", "true", "uname", "wc",
 ];
 
-/// Writes the image for machines of a model, as an archive to be loaded, with further programs in its
-/// root folder.
+/// Writes the image for machines of a model, as an archive to be loaded, with further programs in
+/// its root directory.
 pub fn write_image(model: Model, programs: &[&Path], archive: &Path) {
     let architecture = model.architecture();
     let platform = Platform { os: "linux".to_owned(), architecture: architecture.to_owned() };

@@ -1,4 +1,4 @@
-//! A copy of a card image, and what people and accidents do to it.
+//! A copy of a disk image, with helpers to edit and corrupt it.
 
 use std::{
     fs::{self, File},
@@ -9,14 +9,14 @@ use std::{
 use crate::command::{both, run, try_run};
 
 const SECTOR: u64 = 512;
-/// Partitions begin and end on these.
+/// The partition alignment.
 const MIB: u64 = 1 << 20;
 /// Where the four entries of the partition table begin, and how long one is.
 const TABLE: u64 = 446;
 const ENTRY: u64 = 16;
 /// The partition with `bramble.toml`.
 pub const SETTINGS: u8 = 1;
-/// The partition that keeps what a board must not forget.
+/// The persistent data partition.
 pub const DATA: u8 = 4;
 
 /// A card in a file.
@@ -25,7 +25,7 @@ pub struct Card {
     path: PathBuf,
 }
 
-/// Where a partition lies, in bytes.
+/// A partition's offset and length in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extent {
     pub start: u64,
@@ -50,7 +50,7 @@ impl Card {
         &self.path
     }
 
-    /// Where a partition lies, by the table in the first sector.
+    /// Reads a partition's extent from the MBR.
     pub fn extent(&self, partition: u8) -> Extent {
         let entry = self.read_bytes(TABLE + ENTRY * u64::from(partition - 1), ENTRY);
         let number = |at: usize| {
@@ -81,12 +81,12 @@ impl Card {
         fs::remove_file(source).expect("a file");
     }
 
-    /// The settings that a person gives a batch of boards.
+    /// Writes `bramble.toml`.
     pub fn configure(&self, settings: &str) {
         self.write_file(SETTINGS, "bramble.toml", settings.as_bytes());
     }
 
-    /// Overwrites `length` bytes of a partition with what nobody wrote.
+    /// Overwrites `length` bytes of a partition with garbage.
     pub fn garble(&self, partition: u8, offset: u64, length: usize) {
         let noise: Vec<u8> = (0..length).map(|at| (at % 251) as u8 ^ 0xa5).collect();
         self.write_bytes(self.extent(partition).start + offset, &noise);
@@ -97,7 +97,7 @@ impl Card {
         self.write_bytes(TABLE + ENTRY * u64::from(partition - 1), &[0; ENTRY as usize]);
     }
 
-    /// Puts another, empty file system of a stranger into the data partition.
+    /// Replaces the data partition with an empty foreign file system.
     pub fn replace_data(&self) {
         let extent = self.extent(DATA);
         let kibibytes = format!("{}k", extent.length / 1024);
@@ -136,7 +136,7 @@ impl Card {
         });
     }
 
-    /// Overwrites a file on the data partition with what nobody wrote.
+    /// Overwrites a file on the data partition with garbage.
     pub fn garble_file(&self, path: &str) {
         self.change_data(|data| {
             let noise = self.path.with_extension("noise");
@@ -152,7 +152,7 @@ impl Card {
     /// Changes the data partition's file system.
     fn change_data(&self, change: impl FnOnce(&Path)) {
         let data = self.take_out_data();
-        // After a power cut the journal comes first; what is written before it would be undone.
+        // Replay the journal first, or a later replay would undo the change.
         let replayed = try_run("e2fsck", &["-p", text(&data)]);
         assert!(replayed.status.code().is_some_and(|code| code <= 1), "{}", both(&replayed));
         change(&data);
@@ -161,13 +161,13 @@ impl Card {
         fs::remove_file(data).expect("a file");
     }
 
-    /// Whether the data partition's file system is sound, once its journal is played back.
+    /// Checks the data partition's file system after replaying its journal.
     pub fn data_is_sound(&self) -> Result<(), String> {
         let data = self.take_out_data();
         let replayed = try_run("e2fsck", &["-p", text(&data)]);
         let checked = try_run("e2fsck", &["-f", "-n", text(&data)]);
         fs::remove_file(data).expect("a file");
-        // 1 says that the journal was played back or a counter was put right.
+        // Status 1 means that the journal was replayed or a counter was corrected.
         let is_replayed = replayed.status.code().is_some_and(|code| code <= 1);
         if is_replayed && checked.status.success() {
             return Ok(());
@@ -175,8 +175,8 @@ impl Card {
         Err(both(&replayed) + &both(&checked))
     }
 
-    /// The data partition in a file of its own: e2fsck loses its way in a card once it has played
-    /// back the journal.
+    /// Extracts the data partition, because e2fsck loses its offset in an image after a journal
+    /// replay.
     fn take_out_data(&self) -> PathBuf {
         let extent = self.extent(DATA);
         let path = self.path.with_extension("data.img");

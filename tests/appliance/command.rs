@@ -1,4 +1,4 @@
-//! Programs that the harness runs, and what it was given to run them on.
+//! Helpers for running programs and locating test inputs.
 
 use std::{
     path::PathBuf,
@@ -8,7 +8,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Between two looks at a condition that costs nothing to look at.
+/// The poll interval for cheap conditions.
 const GLANCE: Duration = Duration::from_millis(20);
 
 /// A file that `tests/run appliance` builds and names in the environment.
@@ -31,7 +31,7 @@ pub fn run(program: &str, arguments: &[&str]) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Runs a program to its end, however that is.
+/// Runs a program without checking its exit status.
 pub fn try_run(program: &str, arguments: &[&str]) -> Output {
     let output = Command::new(program).args(arguments).output();
     output.unwrap_or_else(|error| {
@@ -68,8 +68,8 @@ pub fn signal(process: u32, signal: Signal) {
     let _ = kill_process(process.expect("a process id"), signal);
 }
 
-/// Waits for a condition and returns how long that took; the test fails after `patience`, with what
-/// `story` tells.
+/// Waits for a condition and returns the elapsed time. On timeout, panics with the output of
+/// `story`.
 pub fn wait_for(
     what: &str,
     patience: Duration,
@@ -79,7 +79,7 @@ pub fn wait_for(
     wait_at(GLANCE, what, patience, story, holds)
 }
 
-/// As [`wait_for`], at a pace.
+/// As [`wait_for`], with a custom poll interval.
 pub fn wait_at(
     pace: Duration,
     what: &str,

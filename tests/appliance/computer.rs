@@ -1,4 +1,4 @@
-//! A computer on the segment that is no board.
+//! A client computer on the test network.
 
 use std::{
     fs,
@@ -39,7 +39,7 @@ impl Computer {
         let settings = folder.join("avahi.conf");
         let text = "[server]\nenable-dbus=no\n[publish]\ndisable-publishing=yes\n";
         fs::write(&settings, text).expect("its settings are written");
-        // Its socket is where every program looks for it, so the computer has a /run of its own.
+        // Avahi's socket path is fixed, so the computer needs a private mount under /run.
         let start = format!(
             "mkdir -p /run/avahi-daemon && mount -t tmpfs none /run/avahi-daemon && \
              exec avahi-daemon --no-drop-root --no-chroot -f {}",
@@ -68,7 +68,7 @@ impl Computer {
         command.env("DOCKER_CERT_PATH", &self.folder).output().expect("nsenter starts")
     }
 
-    /// Asks a URL, and says what the server answered with.
+    /// Requests a URL and returns the status and body.
     pub fn browse(&self, url: &str, more: &[&str]) -> (String, String) {
         let all =
             ["--silent", "--insecure", "--max-time", "120", "--write-out", "%{stderr}%{http_code}"];
@@ -81,12 +81,11 @@ impl Computer {
         wait_for(what, PATIENCE, String::new, holds);
     }
 
-    /// Gets in as the first visitor of the boards' page does: chooses the password, and takes the folder
-    /// with which the stock client gets in.
+    /// Sets the first admin password in the dashboard and downloads client credentials.
     pub fn get_in(&self, page: &str) {
         self.wait("the page is there", || self.browse(page, &[]).0 == "200");
         let choice = format!("password={PASSWORD}&again={PASSWORD}");
-        // An emulated processor takes its time with a password, which is meant to be slow.
+        // Password hashing is deliberately slow, especially under emulation.
         self.wait("the password is chosen", || {
             let (status, _) = self.browse(&format!("{page}/password"), &["--data", &choice]);
             ["303", "409"].contains(&status.as_str())

@@ -1,4 +1,4 @@
-//! What a machine prints on its serial line.
+//! A machine's serial console.
 
 use std::{
     fs::File,
@@ -99,7 +99,7 @@ impl Console {
         lines.map(|line| line.text.clone()).collect()
     }
 
-    /// What is wrong with the board, in its own words.
+    /// The health warnings that the node has printed.
     pub fn problems(&self) -> Vec<String> {
         self.lines_with("problem:")
     }
@@ -117,7 +117,7 @@ impl Console {
         digits.parse().ok()
     }
 
-    /// Its last lines, for whoever must find out why a test failed.
+    /// The last lines, for failure messages.
     pub fn tail(&self) -> String {
         let printed = self.printed();
         let skipped = printed.lines.len().saturating_sub(TAIL_LINES);

@@ -4,7 +4,7 @@ use std::{fs, path::Path, process::Child, process::Stdio};
 
 use crate::{command::in_namespace, segment::BRIDGE};
 
-/// Machine `number` always gets this address, so that a test knows who is who.
+/// The fixed address of machine `number`, by which tests identify it.
 pub fn address(number: u8) -> String {
     format!("10.77.0.{}", 10 + number)
 }

@@ -1,4 +1,4 @@
-//! A disk station on the segment, as homes have them: a folder that is shared by NFS, and as Windows does it.
+//! A NAS on the test network that shares a directory over NFS and SMB.
 
 use std::{
     fs::{self, File},
@@ -22,7 +22,7 @@ pub const PASSWORD: &str = "open-sesame";
 /// Its mDNS name, which the DNS server does not know.
 pub const NAME: &str = "nas.local";
 
-/// A machine that shares a folder by the name `share`. NFS knows it in its fourth version alone.
+/// A server that exports `share` over SMB and NFSv4.
 pub struct DiskStation {
     namespace: String,
     folder: PathBuf,
@@ -46,12 +46,12 @@ impl DiskStation {
         station
     }
 
-    /// What is shared.
+    /// The shared directory.
     pub fn share(&self) -> PathBuf {
         self.folder.join("share")
     }
 
-    /// Not by NFS 4.2: there this server answers today's kernels with zeros (its READ_PLUS).
+    /// Avoids NFS 4.2, where this server's READ_PLUS returns zeros to current kernels.
     fn share_by_nfs(&mut self) {
         let (settings, folder) = (self.folder.join("nfs.conf"), self.folder.display());
         let text = format!(

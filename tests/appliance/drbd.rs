@@ -227,7 +227,7 @@ fn start_write(guest: &Guest, record: u64) {
     guest.run(&format!("replica overwrite={record} >/acknowledged 2>/dev/null &"));
 }
 
-/// What the writers were told is durable.
+/// Waits for the writers and returns the acknowledged writes.
 fn finish_write(guest: &Guest) -> String {
     guest.run("wait");
     guest.run("cat /acknowledged")

@@ -1,4 +1,4 @@
-//! What boards pass to each other on an encrypted network goes by WireGuard, which the card's kernel has.
+//! Encrypted networks use the appliance kernel's WireGuard between nodes.
 
 use crate::{
     busybox,
@@ -10,7 +10,7 @@ use crate::{
 
 const WORDS: &str = "nobody in between reads this";
 
-/// Runs a line of shell on the encrypted network, on one board.
+/// Runs a line of shell on the encrypted network, on one node.
 fn serve(observer: &Observer, name: &str, node: &Node, line: &str) {
     let place = format!("node.id=={}", node.id);
     let create = ["service", "create", "--detach", "--quiet", "--network", "secret"];
@@ -18,7 +18,7 @@ fn serve(observer: &Observer, name: &str, node: &Node, line: &str) {
     observer.insist(&[&create[..], &what].concat());
 }
 
-/// What the board's encrypted tunnel has received, in bytes.
+/// The bytes received on a node's encrypted tunnel.
 fn received(observer: &Observer, node: &Node) -> u64 {
     let devices = ask(observer, node, "cat /proc/net/dev");
     let counts = devices.lines().find_map(|line| line.trim().strip_prefix("bramble1:"));
@@ -33,7 +33,7 @@ fn an_encrypted_network_joins_boards_by_wireguard_also_after_one_has_a_new_key()
     let observer = Observer::join(&segment, 2);
     let machines = observer.wait_for_machines(2);
     observer.load_busybox();
-    // The kernel of the machine that runs the tests may have no WireGuard. Who runs nothing needs none.
+    // The host kernel may lack WireGuard, which a drained node does not need.
     observer.insist(&["node", "update", "--availability", "drain", NAME]);
     observer.insist(&["network", "create", "-d", "overlay", "--opt", "encrypted", "secret"]);
     let web = format!("echo {WORDS} > /tmp/words; exec busybox httpd -f -p 80 -h /tmp");

@@ -1,13 +1,12 @@
-//! What is true inside a machine, found out by containers there: a shell line runs, and what it
-//! prints is read from the service's log.
+//! Inspects a machine by running shell commands in containers and reading the service log.
 
 use std::time::Duration;
 
 use crate::observer::{Node, Observer};
 
-/// Between two looks at a log: each is several requests, and the board has enough to do.
+/// The log poll interval. Each poll makes several requests to a busy node.
 const PACE: Duration = Duration::from_millis(500);
-/// What a line of a container's prints last.
+/// The marker at the end of a command's output.
 const END: &str = "end of the facts";
 
 /// Runs a shell line in a container on `node`, with further options, and returns what it prints.

@@ -1,5 +1,5 @@
-//! Somebody at home, with a computer that is no board: finds the cluster by its name, gets in by the page,
-//! uses it with the stock client, and reaches what it serves by every board.
+//! A LAN client discovers the cluster by name, signs in to the dashboard, uses the Docker CLI and
+//! reaches a service through every node.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +40,7 @@ fn any_computer_of_the_home_finds_the_cluster_gets_in_and_uses_it() {
     let image = computer.folder.join("busybox.tar");
     busybox::write_image(Model::Virt, &[], &image);
     let image = image.to_str().expect("a path");
-    // Emulated boards may change their leader in the middle of it.
+    // Emulated nodes may change their leader in the middle of it.
     computer
         .wait("the image is loaded", || docker(&["load", "--quiet", "-i", image]).status.success());
     let script = "mkdir -p /tmp/cgi-bin; printf '#!/bin/sh\\necho; hostname; echo $REMOTE_ADDR\\n' \

@@ -1,7 +1,7 @@
-//! The plug is pulled while a board pulls, builds or is pushed an image. Every image that it lists
-//! afterwards is whole, and what broke off succeeds when it is asked for again.
+//! Power cuts during an image pull, build or push. Every listed image must be intact afterwards,
+//! and a retry must succeed.
 //!
-//! `BRAMBLE_IMAGE_CUTS` says how often, `BRAMBLE_IMAGE_CUTS_SEED` replays a run's moments.
+//! `BRAMBLE_IMAGE_CUTS` sets the number of cuts; `BRAMBLE_IMAGE_CUTS_SEED` replays their timing.
 
 use std::{
     fs::{self, File},
@@ -24,7 +24,7 @@ use crate::{
     segment::Segment,
 };
 
-/// A campaign has a hundred: `tests/run power-cuts`.
+/// The soak test, `tests/run power-cuts`, uses 100.
 const CUTS: u32 = 1;
 /// Cuts come within this time: an emulated board has such an image after about three seconds.
 const BUSY: Duration = Duration::from_secs(4);
@@ -34,7 +34,7 @@ const BYTES: u64 = 8 << 20;
 const REGISTRY: &str = "10.77.0.1:5000";
 const PATIENCE: Duration = Duration::from_secs(200);
 
-/// How an image comes to the board.
+/// How an image reaches the node.
 #[derive(Debug, Clone, Copy)]
 enum Way {
     Pull,
@@ -42,7 +42,7 @@ enum Way {
     Build,
 }
 
-/// The board's user: a computer beside it, with what it sends.
+/// A client computer and its target node.
 struct User {
     computer: Computer,
     board: String,
@@ -78,7 +78,7 @@ fn every_image_is_whole_after_the_plug_was_pulled_while_one_came() {
         }
         let moment = dice.within(BUSY);
         std::thread::scope(|scope| {
-            // The client would wait for a board that is gone.
+            // The client would wait for a node that is gone.
             let coming = scope.spawn(|| user.bring(way, &name, &archive, moment));
             std::thread::sleep(moment);
             board.cut_power();
@@ -109,7 +109,7 @@ impl User {
         self.computer.run("docker", &[&["-H", &host], arguments].concat())
     }
 
-    /// Asks until the board, which has just started, answers.
+    /// Retries until the freshly booted node responds.
     fn insist(&self, arguments: &[&str]) -> String {
         let mut said = String::new();
         wait_for(&format!("docker {arguments:?}"), PATIENCE, String::new, || {
@@ -147,7 +147,7 @@ impl User {
         path
     }
 
-    /// Has an image come to the board, for no longer than `patience`.
+    /// Pulls, pushes or builds an image, with a timeout.
     fn bring(&self, way: Way, name: &str, archive: &Path, patience: Duration) -> Output {
         let seconds = format!("{:.3}", patience.as_secs_f64().max(0.001));
         let limit = ["--signal=KILL", &seconds];
@@ -183,13 +183,13 @@ impl User {
         }
     }
 
-    /// The names of all images that the board lists.
+    /// The names of all images that the node lists.
     fn images(&self) -> Vec<String> {
         let listed = self.insist(&["image", "ls", "--format", "{{.Repository}}:{{.Tag}}"]);
         listed.lines().filter(|name| !name.contains("<none>")).map(str::to_owned).collect()
     }
 
-    /// The image runs and finds its files as they were, and what is stored of it is what its sums say.
+    /// Checks that the image runs with intact files and that its blobs match their digests.
     fn check(&self, image: &str) {
         let ran = self.insist(&["run", "--rm", "--network", "none", image]);
         assert!(ran.contains("/data: OK"), "{image}: {ran}");

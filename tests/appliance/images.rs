@@ -11,7 +11,7 @@ use crate::{
     segment::Segment,
 };
 
-/// Four emulated processors and a card slot without DMA take their time.
+/// Four emulated CPUs and a card slot without DMA take their time.
 const BOOT: Duration = Duration::from_secs(400);
 
 #[test]

@@ -21,17 +21,16 @@ use crate::{
     segment::Segment,
 };
 
-/// How long a machine may take to print that its API is ready. A promise has its own, tighter bound.
+/// The timeout for the API to become ready. Benchmarks have tighter targets.
 pub const BOOT: Duration = Duration::from_secs(120);
-/// What a board prints when its API answers.
+/// The console message printed when the API is ready.
 pub const API_READY: &str = "bramble: API ready";
 
-/// QEMU's arguments for a machine with USB, and for what a stick there speaks to.
+/// QEMU arguments for a USB controller and a serial adapter's backend.
 pub const USB: [&str; 4] = ["-device", "qemu-xhci", "-chardev", "null,id=line"];
 
-/// What the kernel is told on emulated boards alone. By default it changes its page tables at each call of
-/// a program, for processors that need it (KPTI); QEMU then forgets what it has translated, and an idle board
-/// costs half as much again. An x86 kernel knows no such word.
+/// Kernel arguments for emulation only. KPTI switches page tables on every system call, which
+/// flushes QEMU's translations and raises idle cost by half. x86 kernels ignore this argument.
 const FOR_EMULATION: &str = "kpti=0";
 
 const MIB: u64 = 1 << 20;
@@ -59,7 +58,7 @@ impl Model {
         })
     }
 
-    /// Its processor, by the name that container images have for it.
+    /// The OCI architecture name.
     pub fn architecture(self) -> &'static str {
         match self {
             Self::Virt | Self::Pi3 | Self::Pi4 => "arm64",
@@ -94,16 +93,17 @@ impl Model {
     }
 }
 
-/// What may be odd about a machine.
+/// Machine options.
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub model: Model,
     /// The image on its card; by default the one of its model.
     pub image: Option<PathBuf>,
-    /// How many processors it has; a Raspberry Pi 3 has four. Each takes one of this machine's.
+    /// How many CPUs it has; a Raspberry Pi 3 has four. Each takes one of this machine's.
     pub processors: u8,
-    /// Whether its clock goes by the instructions that it executes, 2 ns each, and not by this machine's
-    /// clock: half the pace of a Cortex-A53 of 1 GHz, the slowest processor of a supported board.
+    /// Whether its clock goes by the instructions that it executes, 2 ns each, and not by this
+    /// machine's clock: half the pace of a Cortex-A53 of 1 GHz, the slowest CPU of a supported
+    /// board.
     pub counts_instructions: bool,
     /// How big the card is; by default as big as a small one on sale would be, seen from its image.
     pub card_bytes: Option<u64>,
@@ -113,11 +113,11 @@ pub struct Settings {
     pub has_faulty_card: bool,
     /// Selects the unflushed writes that such a card loses.
     pub seed: u64,
-    /// What is added to the kernel's command line.
+    /// Extra kernel arguments.
     pub words: String,
-    /// What is added to QEMU's.
+    /// Extra QEMU arguments.
     pub arguments: Vec<String>,
-    /// Whether its firmware knows no flag that makes a slot boot once.
+    /// Whether the firmware lacks a boot-once flag.
     pub has_no_flag: bool,
 }
 
@@ -147,9 +147,9 @@ pub struct Machine {
     cable: String,
     card: Card,
     firmware: FakeFirmware,
-    /// What the last run ended with, as the firmware will see it.
+    /// The reset reason that the firmware will see.
     reset: Reset,
-    /// What the present run, or the last, was started with.
+    /// The boot selection of the current or last run.
     boot: Option<Boot>,
     settings: Settings,
     running: Option<Running>,
@@ -163,17 +163,17 @@ struct Running {
 }
 
 impl Machine {
-    /// A machine with a fresh card on which the segment's cluster key is all that was typed.
+    /// A machine with a fresh card, configured with only the cluster key.
     pub fn new(segment: &Segment, number: u8) -> Self {
         Self::with(segment, number, Settings::default())
     }
 
-    /// As [`Self::new`], with two processors, as every board on sale has at least.
+    /// As [`Self::new`], with two CPUs, as every board on sale has at least.
     pub fn parallel(segment: &Segment, number: u8) -> Self {
         Self::with(segment, number, Settings { processors: 2, ..Settings::default() })
     }
 
-    /// As [`Self::new`], with something odd about it.
+    /// As [`Self::new`], with custom settings.
     pub fn with(segment: &Segment, number: u8, settings: Settings) -> Self {
         let image = settings.image.clone().unwrap_or_else(|| settings.model.image());
         let path = segment.folder().join(format!("board{number}.img"));
@@ -201,7 +201,7 @@ impl Machine {
         &self.card
     }
 
-    /// What its clock shows from the next start on: `1970-01-01` is a board without a battery.
+    /// Sets the RTC for later boots. `1970-01-01` simulates a board without a battery.
     pub fn set_clock(&mut self, day: &str) {
         self.settings.arguments.extend(["-rtc".to_owned(), format!("base={day}")]);
     }
@@ -216,7 +216,7 @@ impl Machine {
         self.boot.as_ref().expect("the machine was started").slot
     }
 
-    /// Gives it power, or goes on after it asked for a restart.
+    /// Powers the machine on, or continues a reboot.
     pub fn start(&mut self) -> Console {
         assert!(self.running.is_none(), "board{} has power already", self.number);
         let name = format!("board{}", self.number);
@@ -274,13 +274,13 @@ impl Machine {
         console
     }
 
-    /// Whether it has ended by itself.
+    /// Whether QEMU has exited.
     pub fn has_ended(&mut self) -> bool {
         let running = self.running.as_mut().expect("the machine has power");
         !matches!(running.qemu.try_wait(), Ok(None))
     }
 
-    /// Waits until it has ended by itself, and says how.
+    /// Waits for QEMU to exit and returns the reason.
     pub fn wait_for_end(&mut self, patience: Duration) -> End {
         let story = self.story();
         let what = format!("board{} ends", self.number);

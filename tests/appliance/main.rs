@@ -1,14 +1,13 @@
-//! Real images: the card that `cargo image` makes, booted by QEMU's emulation.
+//! Boots the images built by `cargo image` in QEMU.
 //!
-//! Needs root, QEMU for arm64, mtools, e2fsprogs, iproute2, busybox, a `docker` client, and images
-//! that are built already; `tests/run appliance` provides all of it. A test has a network segment
-//! of its own and removes it. On that segment:
-//! - *machines* boot a copy of the image each. What they print on their serial line is the console;
-//!   there is no shell on it, by design.
-//! - the *observer* is one more board, of this machine's own, in a network namespace. Its API is
-//!   how tests talk to the cluster, and what is inside a machine they learn from containers there.
+//! Needs root, QEMU for arm64, mtools, e2fsprogs, iproute2, busybox, a `docker` client and prebuilt
+//! images; `tests/run appliance` provides them. Each test creates and removes its own network
+//! segment, on which:
+//! - *machines* each boot a copy of the image. Their serial console deliberately has no shell.
+//! - the *observer* is an extra node in a network namespace on the host. Tests reach the cluster
+//!   through its API and inspect machines by running containers on them.
 //!
-//! Emulated machines have the host's clock rate: a second of guest time is one of ours.
+//! Guest clocks run at the host's rate.
 
 mod boot_settings;
 mod busybox;

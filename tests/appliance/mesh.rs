@@ -1,4 +1,4 @@
-//! The network of containers on three boards with the card's kernel, as a computer of the home sees it.
+//! The container network of three appliances, as seen from the LAN.
 
 use std::{
     collections::BTreeSet,
@@ -42,7 +42,7 @@ fn at(board: u8, port: u16) -> SocketAddr {
     SocketAddr::new(dhcp::address(board).parse().expect("an address"), port)
 }
 
-/// What five questions are answered by those who see the computer's own address.
+/// The responses to five requests that show the client's real address.
 fn answers(computer: &Computer, ask: Question, server: SocketAddr) -> BTreeSet<String> {
     let asking = on(&computer.network(), move || {
         let answers = (0..5).map_while(|_| ask(server, PATIENCE).ok());
@@ -67,7 +67,7 @@ fn load_server(observer: &Observer, folder: &Path) {
     observer.load_busybox_with(Model::Virt, &[&program]);
 }
 
-/// Until no task moves any more: emulated boards that start containers take each other's processors.
+/// Waits until rebalancing stops, because emulated nodes that start containers compete for CPU.
 fn wait_for_rest(observer: &Observer) {
     let mut before = None;
     observer.wait_at(

@@ -1,5 +1,4 @@
-//! What happens to cards and networks at home. Each time the board boots, says what is wrong, and
-//! harms nobody.
+//! Common SD card and network faults. The node must boot, report the fault and not affect others.
 
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use crate::{
     three_boards::boot_together,
 };
 
-/// The board has said a problem that has one of `words` in it; `console` shows what else it said.
+/// Waits for a health warning that contains one of `words`.
 fn says_problem(console: &Console, words: &[&str]) {
     let has_word = |line: &String| {
         let line = line.to_lowercase();
@@ -28,12 +27,13 @@ fn says_problem(console: &Console, words: &[&str]) {
     }
 }
 
-/// What a board says when it leads its cluster.
+/// The message that a node logs on becoming leader.
 const LEADS: &str = "this node is now the leader";
 
-/// The board is a Ready member, with an observer beside it, and runs a container.
+/// The node is a Ready member, with an observer beside it, and runs a container.
 fn works(segment: &Segment, board: &Machine) -> Observer {
-    // Else the observer might found a cluster, and a second board does not manage one.
+    // Otherwise the observer might bootstrap the cluster, and a second node does not become a
+    // manager.
     board.console().wait_for(LEADS, BOOT);
     let observer = Observer::join(segment, 1);
     observer.load_busybox();
@@ -59,7 +59,7 @@ fn a_clock_of_1970_a_cable_that_is_plugged_in_late_and_a_mistake_in_the_configur
     says_problem(&console, &["hostname"]);
     std::thread::sleep(Duration::from_secs(10));
     segment.set_cable(1, true);
-    // What is sound in the configuration is used: it is a member by its key.
+    // The valid settings still apply: it joins with its key.
     let observer = works(&segment, &board);
     let nodes = observer.wait_for_machines(1);
     let node = nodes.first().expect("there is one");
@@ -102,7 +102,7 @@ fn a_few_bad_blocks_a_garbled_identity_and_a_full_data_partition() {
     drop(works(&segment, &board));
     board.cut_power();
 
-    // Past the superblock: what a check finds and mends.
+    // Damage beyond the superblock, which fsck can repair.
     board.card().garble(crate::card::DATA, 1 << 20, 256 << 10);
     let console = board.boot();
     println!("it says: {:#?}", console.problems());
@@ -229,7 +229,7 @@ fn a_card_that_was_cloned() {
     let second = clone.start();
     first.wait_for(API_READY, BOOT * 2);
     second.wait_for(API_READY, BOOT * 2);
-    // Whoever of the two is taken for the member, the others are not hurt.
+    // Whichever clone is accepted as the member, the other nodes are unaffected.
     observer.wait("three tasks run", || observer.running("web").len() == 3);
     observer.wait("it is told that a board is there twice", || {
         let consoles = [&first, &second];

@@ -11,7 +11,7 @@ use crate::{
 
 const PRIVILEGED: [&str; 4] =
     ["--mount", "type=volume,source=inner,target=/data", "--label", "bramble.privileged=true"];
-/// What runs there. The daemon has a loopback of its own board's, and another port.
+/// The container's script. The inner daemon shares the node's loopback, so it uses another port.
 const LINE: &str = r#"
 mount -o remount,bind,rw /sys/fs/cgroup
 key=$(head -c 32 /dev/urandom | od -A n -v -t x1 | tr -d ' \n')

@@ -1,4 +1,4 @@
-//! One more board on the segment, of this machine's own: the tests' way into the cluster.
+//! An extra node on the host, through which tests reach the cluster.
 
 use std::{
     fs::{self, File},
@@ -22,18 +22,17 @@ use crate::{
 
 /// How long anything in the cluster may take before a test gives up on it. Emulated boards are slow.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(200);
-/// Between two looks: most are answered by the leader, which is an emulated board and has other things
-/// to do.
+/// The poll interval. Most requests go to the leader, a busy emulated node.
 const PACE: Duration = Duration::from_millis(120);
 /// Its host name; tests tell machines from it by that.
 pub const NAME: &str = "observer";
 /// Of how many services the tasks are shown when a test failed.
 const STORY_SERVICES: usize = 5;
-/// How long its daemon may take to end in order.
+/// The timeout for a graceful shutdown.
 const ENDING: Duration = Duration::from_secs(30);
 
-/// A board of the cluster in a network namespace of its own. It has an address of the segment's
-/// network and a link-local one, so that it reaches machines which nobody gave an address.
+/// A node in its own network namespace. It also has a link-local address, to reach machines without
+/// a DHCP lease.
 pub struct Observer {
     namespace: String,
     folder: PathBuf,
@@ -54,11 +53,11 @@ pub struct Node {
 }
 
 impl Observer {
-    /// Starts the board anew and waits until its API answers; it is no member yet.
+    /// Starts a fresh node and waits for its API. It is not a member yet.
     pub fn start(segment: &Segment) -> Self {
         let namespace = format!("{}-{NAME}", segment.namespace());
         let folder = segment.folder().join(NAME);
-        // What a former observer knew may be of a cluster that is no more.
+        // An earlier observer's state may belong to a cluster that no longer exists.
         let _ = fs::remove_dir_all(&folder);
         fs::create_dir_all(&folder).expect("a folder");
         run("ip", &["netns", "add", &namespace]);
@@ -88,7 +87,7 @@ impl Observer {
         observer
     }
 
-    /// Starts the board and waits until it is a member of a cluster with `machines` Ready machines.
+    /// Starts the node and waits until it is a member of a cluster with `machines` Ready machines.
     /// It takes no tasks and no part in the consensus.
     pub fn join(segment: &Segment, machines: usize) -> Self {
         let observer = Self::start(segment);
@@ -99,8 +98,7 @@ impl Observer {
             own.is_some() && observer.ready_machines().len() == machines
         });
         let own = own.expect("it is a member").id;
-        // The cluster may make it a manager between the client's reading and its writing, and then
-        // refuses what was written.
+        // A promotion between the client's read and write causes a version conflict.
         for change in [["update", "--availability=drain"].as_slice(), &["demote"]] {
             let arguments = [["node"].as_slice(), change, &[own.as_str()]].concat();
             observer.wait("the observer's node is changed", || {
@@ -135,7 +133,7 @@ impl Observer {
         self.load_busybox_with(model, &[]);
     }
 
-    /// Loads busybox into the cluster, with further programs in its root folder.
+    /// Loads busybox into the cluster, with further programs in its root directory.
     pub fn load_busybox_with(&self, model: Model, programs: &[&Path]) {
         let archive = self.folder.join("busybox.tar");
         busybox::write_image(model, programs, &archive);
@@ -154,8 +152,8 @@ impl Observer {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// As [`Self::docker`], for what may be asked twice: emulated boards change their leader while they are
-    /// busy, and then nobody knows whether it was done.
+    /// As [`Self::docker`], but retries an idempotent command. Busy emulated nodes change leader,
+    /// which leaves the outcome unknown.
     pub fn insist(&self, arguments: &[&str]) {
         let mut failure = None;
         self.wait(&format!("docker {arguments:?} is answered"), || {
@@ -180,7 +178,7 @@ impl Observer {
         self.client(text(&given("BRAMBLE_BINARY")), arguments)
     }
 
-    /// Ends the client that runs now, if one does. What it asked for may have been done.
+    /// Kills the running client, if any. Its request may already have taken effect.
     pub fn interrupt(&self) {
         if let Some(client) = *self.client.lock().unwrap_or_else(PoisonError::into_inner) {
             signal(client, Signal::KILL);
@@ -199,8 +197,8 @@ impl Observer {
         self.insist(&[&create[..], options, &what[..]].concat());
     }
 
-    /// Runs one shell line, once, on a node that `constraint` names, with the kernel's files at
-    /// `/data`: what only the board's owner may do to it.
+    /// Runs a shell command once on the node that `constraint` selects, with the host's `/proc` at
+    /// `/data`, which requires administrator access.
     pub fn sabotage(&self, constraint: &str, line: &str) {
         let kernel =
             ["--restart-condition", "none", "--mount", "type=bind,source=/proc,target=/data"];
@@ -279,12 +277,12 @@ impl Observer {
         self.wait_at(PACE, what, holds)
     }
 
-    /// As [`Self::wait`], with so long between two looks.
+    /// As [`Self::wait`], with a custom poll interval.
     pub fn wait_at(&self, pace: Duration, what: &str, holds: impl FnMut() -> bool) -> Duration {
         wait_at(pace, what, WAIT_TIMEOUT, || self.story(), holds)
     }
 
-    /// What it has printed and knows, for whoever must find out why a test failed.
+    /// Its log and cluster view, for failure messages.
     pub fn story(&self) -> String {
         let log = fs::read_to_string(self.folder.join("log")).unwrap_or_default();
         let skipped = log.lines().count().saturating_sub(25);
@@ -334,7 +332,7 @@ impl Drop for Observer {
     }
 }
 
-/// The control groups that its keeper made, in whichever hierarchies this machine has.
+/// Removes the supervisor's cgroups from every hierarchy.
 fn remove_cgroups(name: &str) {
     let root = PathBuf::from("/sys/fs/cgroup");
     let hierarchies = fs::read_dir(&root).into_iter().flatten().flatten().map(|entry| entry.path());

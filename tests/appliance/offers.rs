@@ -1,4 +1,4 @@
-//! A newer system is offered by MQTT, and installed when somebody asks for it there.
+//! An OS update is offered and installed through MQTT.
 
 use std::fs;
 

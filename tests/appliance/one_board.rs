@@ -1,4 +1,4 @@
-//! One board alone is a cluster, and containers on it are contained.
+//! One node alone is a cluster, and containers on it are contained.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::{
     segment::Segment,
 };
 
-/// What a boot consists of, in this order.
+/// The boot phases, in order.
 pub const PHASES: &[&str] = &[
     "mounts",
     "console",
@@ -26,7 +26,7 @@ pub const PHASES: &[&str] = &[
     "memory",
     "log",
 ];
-/// What a board prints when it found no cluster of its key.
+/// The message that a node logs when it discovers no cluster with its key.
 pub const FOUNDING: &str = "bootstrapping a cluster";
 /// How long a board rests before it counts as idle: the kernel tidies up a disk that is new to it.
 const REST: Duration = Duration::from_secs(75);
@@ -91,7 +91,7 @@ fn a_container_on_a_board_is_contained() {
     assert!(facts.contains("dd ended with 137"), "128 MB are not to be had: {facts}");
     assert!(facts.contains("fork"), "40 processes are not to be had: {facts}");
 
-    // A file of the image is changed first: the kernel copies it by way of another folder.
+    // Modify an image file first, because overlayfs copies it up through its work directory.
     let line =
         "mv /bin/seq /bin/count && dd if=/dev/zero of=/big bs=1M count=20; stat -c 'has %s' /big";
     let place = format!("node.id=={}", node.id);

@@ -12,13 +12,13 @@ use crate::{
     segment::Segment,
 };
 
-/// How long an end in order may take: containers have their grace period of 10 s.
+/// The timeout for a graceful shutdown, which includes the containers' 10 s grace period.
 const ENDING: Duration = Duration::from_secs(60);
 /// The kernel waits 10 s after a panic, for people to read it.
 const PANIC: Duration = Duration::from_secs(60);
 const VOLUME: [&str; 2] = ["--mount", "type=volume,source=kept,target=/data"];
 
-/// How each end looks from outside, and that the board is the same member afterwards.
+/// Checks how QEMU reports each shutdown, and that the node keeps its identity.
 #[test]
 fn a_board_is_the_same_member_after_a_restart_a_switch_off_and_a_panic() {
     let segment = Segment::new();
@@ -42,7 +42,7 @@ fn a_board_is_the_same_member_after_a_restart_a_switch_off_and_a_panic() {
 
     observer.serve("busy", &["--constraint", &place], "exec sleep 100000");
     observer.wait("a task runs", || observer.running("busy").len() == 1);
-    // Not synced by the container: an orderly end does that.
+    // The container does not sync; a graceful shutdown must.
     ask_with(&observer, &node, &VOLUME, "echo kept > /data/words");
     let output = observer.try_bramble(&["node", "power-off", &node.id]);
     assert!(output.status.success(), "{}", both(&output));
@@ -53,7 +53,7 @@ fn a_board_is_the_same_member_after_a_restart_a_switch_off_and_a_panic() {
     assert_eq!(ask_with(&observer, &node, &VOLUME, "cat /data/words"), "kept");
     observer.wait("the task runs again", || observer.running("busy").len() == 1);
 
-    // The last, since its board's end does not end a task: it will be tried again.
+    // This runs last, because the task is retried after the node reboots.
     observer.sabotage(&place, "echo c > /data/sysrq-trigger");
     assert_eq!(board.wait_for_end(PANIC), End::Reset);
     let console = board.boot();

@@ -1,9 +1,9 @@
-//! The plug is pulled at random moments while the cluster and a volume are written to. Nothing that
-//! was acknowledged is lost, and the board always boots.
+//! Random power cuts during cluster and volume writes. The node must always boot and keep every
+//! acknowledged write.
 //!
-//! `BRAMBLE_POWER_CUTS` says how often, `BRAMBLE_POWER_CUTS_SEED` replays a run's moments. A cut is
-//! a SIGKILL of QEMU: what the machine has not flushed to its card is gone, as on a real board.
-//! A third of the cuts comes while the board boots from the one before, the others under load.
+//! `BRAMBLE_POWER_CUTS` sets the number of cuts; `BRAMBLE_POWER_CUTS_SEED` replays their timing. A
+//! cut sends SIGKILL to QEMU, so unflushed data is lost as on real hardware. A third of the cuts
+//! happen during boot and the rest under load.
 
 use std::{
     collections::BTreeSet,
@@ -22,19 +22,19 @@ use crate::{
     segment::Segment,
 };
 
-/// A campaign has five hundred: `tests/run power-cuts`.
+/// The soak test, `tests/run power-cuts`, uses 500.
 const CUTS: u32 = 2;
 /// Cuts while the board boots come within this time of power-on.
 const BOOTING: Duration = Duration::from_secs(8);
 /// The others come within this time of load.
 const LOADED: Duration = Duration::from_secs(5);
-/// How long an answer that the board gave may be on its way to the client.
+/// How long a response may be in flight.
 const ANSWER: Duration = Duration::from_millis(300);
 /// How many services the load keeps at most.
 const SERVICES: usize = 20;
 
-/// Writes numbers to a volume, each flushed before it is told; at its start it tells what it found.
-/// A file is whole or absent: it is renamed only once it is flushed.
+/// Writes numbers to a volume and prints each after flushing it. Reports existing files at startup.
+/// Files are renamed after the flush, so each is complete or absent.
 const WRITER: &str = "cd /data; n=0; for file in number.*; do \
     [ -e $file ] || continue; read at words < $file; \
     [ \"$file\" = \"number.$at\" ] && [ \"$words\" = \"is whole\" ] || echo broken $file; \
@@ -42,14 +42,14 @@ const WRITER: &str = "cd /data; n=0; for file in number.*; do \
     while true; do n=$((n+1)); echo $n is whole > new; sync; mv new number.$n; sync; \
     rm -f number.$((n-5)); echo wrote $n; sleep 0.1; done";
 
-/// What the cluster has acknowledged.
+/// The acknowledged writes.
 #[derive(Debug, Default)]
 struct Ledger {
     kept: BTreeSet<String>,
     removed: BTreeSet<String>,
-    /// Asked for and not acknowledged: they may be there or not.
+    /// Unacknowledged requests, whose outcome is unknown.
     unsure: BTreeSet<String>,
-    /// The last number that the volume's writer told.
+    /// The last number that the writer printed.
     number: u64,
     counter: u32,
 }
@@ -60,7 +60,7 @@ fn a_board_whose_plug_is_pulled_at_any_moment_boots_and_has_lost_nothing() {
     let seed = figures::length("BRAMBLE_POWER_CUTS_SEED", fresh_seed());
     let mut dice = Dice(seed);
     let segment = Segment::new();
-    // One or two, as the seed has it: boards on sale have more, one is sooner up here.
+    // The seed picks one or two CPUs: real boards have several, but one boots faster in QEMU.
     let processors = if dice.below(2) == 0 { 1 } else { 2 };
     println!("{cuts} cuts, {processors} processors, BRAMBLE_POWER_CUTS_SEED={seed}");
     let mut board = Machine::with(&segment, 1, Settings { processors, ..Settings::default() });
@@ -92,7 +92,7 @@ fn a_board_whose_plug_is_pulled_at_any_moment_boots_and_has_lost_nothing() {
             done += 1;
         }
         board.boot();
-        // A long run is watched.
+        // Show progress during long runs.
         let (seconds, writes) = (begun.elapsed().as_secs(), ledger.counter);
         println!("cut {done}, after {seconds} s: nothing lost so far, {writes} writes asked for");
     }
@@ -125,7 +125,7 @@ impl Ledger {
             }
         }
         let mut log = String::new();
-        // Asked of the API first: a client started fifty times a second would slow the machine down.
+        // Poll the API first: starting the CLI fifty times a second would slow the machine.
         observer.wait("the volume's writer has a task", || observer.running("writer").len() == 1);
         observer.wait("the volume's writer runs again", || {
             log = writer_log(observer);
@@ -156,7 +156,7 @@ impl Ledger {
             cut();
             is_over.store(true, Ordering::Relaxed);
             std::thread::sleep(ANSWER);
-            // It asks a board that is gone, and would for seconds.
+            // The client would otherwise wait seconds for the dead node.
             while !load.is_finished() {
                 observer.interrupt();
                 std::thread::sleep(Duration::from_millis(10));
@@ -188,7 +188,7 @@ impl Ledger {
     }
 }
 
-/// What the writer's present container printed.
+/// The log of the writer's current container.
 fn writer_log(observer: &Observer) -> String {
     let output = observer.try_docker(&["service", "logs", "--raw", "writer"]);
     let log = String::from_utf8_lossy(&output.stdout).into_owned();

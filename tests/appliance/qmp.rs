@@ -1,4 +1,4 @@
-//! QEMU's own account of a machine: why it ended.
+//! A QMP client, which reports why a machine stopped.
 
 use std::{
     io::{BufRead, BufReader, Write},
@@ -21,11 +21,11 @@ pub enum End {
     PowerOff,
     /// It asked for a restart, or its watchdog did.
     Reset,
-    /// QEMU ended without a word, as by a kill.
+    /// QEMU exited without an event, as when killed.
     Cut,
 }
 
-/// A conversation with one QEMU.
+/// A QMP connection.
 pub struct Qmp {
     commands: UnixStream,
     end: Arc<Mutex<Option<End>>>,
@@ -51,7 +51,7 @@ impl Qmp {
         let end = Arc::new(Mutex::new(None));
         let told = Arc::clone(&end);
         let reader = thread::spawn(move || {
-            // Kept open as long as it is read: QEMU ends the conversation by ending.
+            // Keep the socket open until QEMU exits.
             let _stream = stream;
             for line in lines.lines().map_while(Result::ok) {
                 if let Some(end) = end_in(&line) {
@@ -62,7 +62,7 @@ impl Qmp {
         Self { commands, end, reader: Some(reader) }
     }
 
-    /// Has QEMU do something with the machine. What comes of it is seen there.
+    /// Sends a command without waiting for its result.
     pub fn execute(&mut self, command: &str, arguments: &Value) {
         let line = json!({"execute": command, "arguments": arguments}).to_string() + "\n";
         self.commands.write_all(line.as_bytes()).expect("QEMU listens");
@@ -82,7 +82,7 @@ fn end_in(line: &str) -> Option<End> {
     match (event["event"].as_str()?, event["data"]["reason"].as_str().unwrap_or_default()) {
         ("SHUTDOWN", "guest-shutdown") => Some(End::PowerOff),
         ("SHUTDOWN", "guest-reset") => Some(End::Reset),
-        // QEMU puts a watchdog's bite down to the host.
+        // QEMU attributes a watchdog reset to the host.
         ("WATCHDOG", _) => Some(End::Reset),
         _ => None,
     }

@@ -1,4 +1,4 @@
-//! A secret is nowhere on a board's card, whatever became of the board.
+//! A secret never appears in plain text on a node's SD card.
 
 use std::fs;
 
@@ -12,7 +12,8 @@ use crate::{
     segment::Segment,
 };
 
-/// How base64 shows some bytes wherever they begin in a text: but for what their neighbours have a part in.
+/// The base64 encodings of `bytes` at each alignment, without the characters that depend on
+/// neighbouring bytes.
 fn in_base64(bytes: &[u8]) -> Vec<String> {
     let shown = |before: usize| {
         let text = BASE64_STANDARD.encode([&vec![0; before], bytes].concat());

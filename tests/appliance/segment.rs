@@ -15,7 +15,7 @@ use crate::{
 pub const BRIDGE: &str = "segment";
 const PREFIX: &str = "bramble-appliance";
 
-/// Short, for the sockets below it, and on a disk, for the cards.
+/// A short path, for Unix sockets, on a real disk, for the images.
 const FOLDERS: &str = "/var/tmp";
 
 static COUNTER: AtomicU32 = AtomicU32::new(0);
@@ -29,7 +29,7 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// A segment on which nobody hands out addresses.
+    /// A segment without a DHCP server.
     pub fn without_dhcp() -> Self {
         assert!(is_root(), "the tests make network namespaces: run them as root");
         remove_what_killed_tests_left();
@@ -47,7 +47,7 @@ impl Segment {
         segment
     }
 
-    /// A segment with a DHCP server, as a home has.
+    /// A segment with a DHCP server.
     pub fn new() -> Self {
         let mut segment = Self::without_dhcp();
         segment.dhcp = Some(Dhcp::start(&segment.namespace, &segment.folder));
@@ -74,8 +74,7 @@ impl Segment {
         &self.key
     }
 
-    /// Lays a cable that a program on this machine can hold the other end of, and returns the name
-    /// of its end.
+    /// Adds a TAP device to the switch and returns its name.
     pub fn lay_tap(&self, number: u8) -> String {
         let name = format!("board{number}");
         if try_run("ip", &["-n", &self.namespace, "link", "show", &name]).status.success() {
@@ -92,7 +91,7 @@ impl Segment {
         self.ip(&["link", "set", &format!("board{number}"), state]);
     }
 
-    /// Lays a cable into another network namespace, where it is `eth0`.
+    /// Connects another network namespace, in which the link is `eth0`.
     pub fn lay_cable(&self, namespace: &str, addresses: &[&str]) {
         // Its end here is called as the machine is, the last word of the namespace's name.
         let end = namespace.rsplit('-').next().expect("there is a last word");
@@ -144,7 +143,7 @@ impl Drop for Segment {
     }
 }
 
-/// The namespaces and folders of tests whose process ended before it could remove them.
+/// The namespaces and directories of tests whose process ended before it could remove them.
 fn remove_what_killed_tests_left() {
     let is_dead = |name: &str| {
         let rest = name.strip_prefix(PREFIX).and_then(|rest| rest.strip_prefix('-'));
@@ -161,7 +160,7 @@ fn remove_what_killed_tests_left() {
     }
 }
 
-/// Disks are big; what was printed is small, and may still tell why a test failed.
+/// Deletes the large disk images and keeps the logs for debugging.
 fn forget_disks(folder: &Path) {
     for name in names_in(folder).filter(|name| name.ends_with(".img")) {
         let _ = fs::remove_file(folder.join(name));

@@ -1,4 +1,4 @@
-//! Volumes that are on a disk station, and backups that go there.
+//! Volumes and backups on a NAS.
 
 use std::{fs, path::Path};
 
@@ -48,7 +48,7 @@ fn services_keep_their_data_on_a_disk_station_and_backups_go_there() {
         observer.wait(&format!("a container writes by {kind}"), || read(&file) == "what was there");
     }
 
-    // What is on the board's own disk is backed up to either.
+    // Back up local volumes to both share types.
     let mut expected = Vec::new();
     for kind in ["nfs", "cifs"] {
         let name = format!("kept-{kind}");

@@ -1,4 +1,4 @@
-//! What is plugged in: a service goes where its stick is.
+//! A service follows its USB device between nodes.
 
 use std::time::Instant;
 
@@ -23,11 +23,11 @@ fn on_two_boards_a_service_follows_its_stick_from_one_to_the_other() {
     let observer = Observer::join(&segment, 2);
     let nodes = observer.wait_for_machines(2);
     observer.load_busybox();
-    // A first process that asks for no signal gets none but this one.
+    // PID 1 ignores other signals unless it installs a handler.
     let stop = ["--stop-signal", "KILL"];
     let stick = ["--label", "bramble.devices=usb:0403:6001:/dev/zigbee"];
     observer.serve("zigbee", &[stick, stop].concat(), "test -c /dev/zigbee && exec sleep 100000");
-    // The first time each board fetches the image.
+    // The first time each node fetches the image.
     for (is_known, place) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
         let board = &mut boards[place];
         assert_eq!(observer.running("zigbee"), Vec::<String>::new(), "there is no stick");

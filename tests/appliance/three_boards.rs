@@ -1,4 +1,4 @@
-//! Three boards with the same card are one cluster, and lose nothing when one loses its power.
+//! Three nodes with the same card are one cluster, and lose nothing when one loses its power.
 
 use std::time::{Duration, Instant};
 
@@ -14,13 +14,13 @@ use crate::{
     segment::Segment,
 };
 
-/// Machines only: the observer's processor is another.
+/// Excludes the observer, which has another CPU architecture.
 const ON_MACHINES: [&str; 2] = ["--constraint", "node.platform.arch==aarch64"];
 const VOLUME: [&str; 2] = ["--mount", "type=volume,source=kept,target=/data"];
 
-/// What a board prints when it found a cluster of its key.
+/// The message that a node logs when it joins a cluster.
 pub const JOINED: &str = "joined the cluster";
-/// And when the leader has taken it on.
+/// The message that it logs when its session with the leader opens.
 const LED: &str = "session opened";
 
 /// Starts machines with the same card at once and waits until all are members.
@@ -34,7 +34,7 @@ pub fn start_together(mut boards: Vec<Machine>) -> Vec<Machine> {
     for console in &consoles {
         console.wait_for(API_READY, BOOT * u32::try_from(consoles.len()).expect("a few"));
     }
-    // An observer that comes before they have found each other might found their cluster.
+    // An observer that starts before discovery completes might bootstrap the cluster itself.
     let is_member = |console: &Console| console.says(FOUNDING) || console.says(JOINED);
     let story = || consoles.iter().map(Console::tail).collect();
     wait_for("every machine is a member", BOOT, story, || consoles.iter().all(is_member));
@@ -105,12 +105,11 @@ fn a_cable_that_is_pulled_and_plugged_in_again_changes_nothing() {
     drop(boards);
 }
 
-/// First nobody knows how long it was; then one does, for whom all certificates have run out; then all.
+/// The clock advances past certificate expiry on no node, then on one, then on all.
 #[test]
 fn boards_that_were_off_for_a_year_are_one_cluster_again() {
     let segment = Segment::new();
-    // By this machine's clock they are ten times slower than any board while their code is new to the emulator, and
-    // too slow to keep a leader.
+    // In real time, cold emulation is ten times slower than any board, too slow to keep a leader.
     let settings = Settings { counts_instructions: true, ..Settings::default() };
     let machine = |number| Machine::with(&segment, number, settings.clone());
     let mut boards = start_together((1..=3).map(machine).collect());
@@ -121,7 +120,7 @@ fn boards_that_were_off_for_a_year_are_one_cluster_again() {
         )
     };
     let before = ids();
-    // Or the observer, which stays on, is one of those that decide.
+    // Otherwise the observer, which stays on, would be a voter.
     observer.wait("the machines are the managers", || {
         observer.try_docker(&["node", "demote", NAME]);
         observer.nodes().iter().all(|node| node.is_manager == before.contains(&node.id))
@@ -134,7 +133,7 @@ fn boards_that_were_off_for_a_year_are_one_cluster_again() {
         }
         let began = Instant::now();
         for console in boards.iter_mut().map(Machine::start).collect::<Vec<_>>() {
-            // That it is Ready says little: a new leader takes nobody for lost at first.
+            // Ready is not enough: a new leader initially assumes that all nodes are up.
             console.wait_for(LED, BOOT * 3);
         }
         for id in &before {

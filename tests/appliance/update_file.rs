@@ -33,7 +33,7 @@ pub fn good_with(path: &Path, key: &SecretKey, change: impl FnOnce(&mut Header))
     out.flush().expect("the file is written");
 }
 
-/// An update that brings the same system with another command line of its kernel.
+/// An update of the same OS with another kernel command line.
 pub fn with_words(path: &Path, words: &str) {
     let slot = slot_with(path, words);
     let mut body = GzEncoder::new(Vec::new(), Compression::fast());
@@ -54,12 +54,12 @@ pub fn our_key() -> SecretKey {
     key.expect("`cargo update-keys` made the key")
 }
 
-/// A key that no image knows.
+/// An untrusted key.
 pub fn strangers_key() -> SecretKey {
     KeyPair::generate_unencrypted_keypair().expect("there is randomness").sk
 }
 
-/// The first slot of the image under test, with other words for its kernel.
+/// The image's first slot with other kernel arguments.
 fn slot_with(path: &Path, words: &str) -> Vec<u8> {
     let image = path.with_extension("img");
     let card = Card::copy(&Model::Virt.image(), &image, None);

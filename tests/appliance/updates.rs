@@ -1,6 +1,5 @@
-//! Updates of real images: a slot is written, tried and kept, or given up, while the board restarts
-//! as its boot firmware has it. Whatever happens, a board is a member again that runs one of the two
-//! systems, whole.
+//! A/B updates of real images: staging, trial boot, then commit or rollback. The node must always
+//! rejoin with one of the two OS images intact.
 
 use std::{
     path::PathBuf,
@@ -26,17 +25,17 @@ use crate::{
     update_file::{good, good_with, our_key, strangers_key, with_words},
 };
 
-/// How long a system has to be healthy before it is kept.
+/// How long a trial boot must be healthy before it is committed.
 const HEALTHY: Duration = Duration::from_secs(60);
 /// How long a roll-out may take, with the trial in it.
 const ROLLOUT: Duration = Duration::from_secs(600);
-/// How often the board and the client are looked at.
+/// Poll interval.
 const GLANCE: Duration = Duration::from_millis(20);
-/// The sound system's words for its kernel.
+/// The kernel arguments of a working image.
 const WORDS: &str = "console=ttyAMA0 panic=10 quiet";
 const SERVICE: &str = "lasting";
 
-/// A board that is a cluster of its own, and who tells it what to do.
+/// A single-node cluster and its observer.
 pub struct Bench {
     pub board: Machine,
     pub observer: Observer,
@@ -70,8 +69,8 @@ impl Bench {
         self.observer.try_bramble(&[&["os", "update"], arguments, &[file]].concat())
     }
 
-    /// Runs `bramble os update` to its end, while the board restarts whenever it wants to. `look` is
-    /// called again and again meanwhile, and may do worse to the board.
+    /// Runs `bramble os update`, restarting the machine whenever it reboots. Calls `look`
+    /// repeatedly so that it can inject faults.
     pub fn roll_out(
         &mut self,
         file: &std::path::Path,
@@ -99,7 +98,7 @@ impl Bench {
         })
     }
 
-    /// What the board says of its system, once it is a Ready member.
+    /// The node's OS status, once it is Ready.
     fn status(&self) -> Value {
         let path = format!("/bramble/os?node={}", self.node.id);
         let mut status = None;
@@ -111,7 +110,7 @@ impl Bench {
         status.expect("it was waited for")
     }
 
-    /// The board is a member, takes tasks, and runs a slot for good.
+    /// Asserts that the node is an active member and has committed `slot`.
     pub fn runs(&self, slot: Slot) -> Value {
         let status = self.status();
         assert_eq!(self.board.slot(), slot, "{status}");
@@ -217,20 +216,19 @@ fn an_update_that_stays_unhealthy_is_rolled_back() {
 #[test]
 fn a_system_that_panics_or_stays_sick_is_given_up_and_the_roll_out_says_why() {
     let mut bench = Bench::new(Settings::default());
-    // No program to begin with and no disk to find one on.
+    // No init program and no root device.
     let words = "console=ttyAMA0 panic=1 quiet rdinit=/none";
     given_up(&mut bench, words, "Kernel panic", "fell back");
     stays_unhealthy(&mut bench);
 }
 
 fn stays_unhealthy(bench: &mut Bench) {
-    // Its daemon runs, and nobody can reach it.
+    // The daemon runs but is unreachable.
     let words = format!("{WORDS} module_blacklist=virtio_net bramble.trial=20");
     given_up(bench, &words, API_READY, "the network was unavailable");
 }
 
-/// The roll-out of a system with these words for its kernel fails after `sign` stood on the console,
-/// and the old one is back.
+/// Asserts that an update with these kernel arguments prints `sign`, fails and is rolled back.
 fn given_up(bench: &mut Bench, words: &str, sign: &str, reason: &str) {
     let file = bench.path("bad.bup");
     with_words(&file, words);
@@ -249,7 +247,7 @@ fn given_up(bench: &mut Bench, words: &str, sign: &str, reason: &str) {
     assert_eq!(status["staged"], Value::Null, "{status}");
 }
 
-/// On a board whose firmware knows no flag: there a trial is two sectors of the card.
+/// Uses firmware without a boot-once flag, where a trial is recorded in two sectors of the card.
 #[test]
 fn a_board_whose_plug_is_pulled_at_any_step_of_an_update_is_a_member_again() {
     let mut bench = Bench::new(Settings { has_no_flag: true, ..Settings::default() });
@@ -274,11 +272,11 @@ fn a_board_whose_plug_is_pulled_at_any_step_of_an_update_is_a_member_again() {
     cut_while_arming(&mut bench);
     assert!(cut_and_given_up(&mut bench, cut_on_trial), "the board was on trial");
 
-    // At the moment of the commit, before the board has told anybody.
+    // Cut at the commit, before the node reports it.
     let mut is_cut = false;
     let output = bench.roll_out(&good(), |board| {
         if !is_cut && board.slot() == Slot::B && default_slot(board.card()) == Slot::B {
-            // In this way of trying, the first act of a trial is to make the old slot the default.
+            // A counted trial starts by making the old slot the default.
             is_cut = !is_armed(board.card());
             if is_cut {
                 board.cut_power();
@@ -337,7 +335,7 @@ fn cut_on_trial(board: &mut Machine) -> bool {
     is_on_trial
 }
 
-/// Rolls the good update out, which `cut` keeps from being kept; returns whether it said so.
+/// Rolls out the good update while `cut` prevents its commit. Returns whether `cut` fired.
 fn cut_and_given_up(bench: &mut Bench, mut cut: impl FnMut(&mut Machine) -> bool) -> bool {
     let mut was_cut = false;
     let output = bench.roll_out(&good(), |board| was_cut |= cut(board));

@@ -1,4 +1,4 @@
-//! Boards that live on a VLAN: their frames are tagged, and they hear no others.
+//! Nodes on a VLAN send and receive only tagged frames.
 
 use crate::{
     machine::{API_READY, BOOT, Machine},

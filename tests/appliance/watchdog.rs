@@ -10,9 +10,9 @@ use crate::{
     segment::Segment,
 };
 
-/// How long a watchdog waits that the firmware has armed.
+/// The watchdog timeout that the firmware sets.
 const TIMEOUT: Duration = Duration::from_secs(15);
-/// A kernel that panics and does not start again by itself is as silent as a board can be.
+/// A kernel panic without automatic reboot simulates a complete hang.
 const HANG: &str = "echo 0 > /data/sys/kernel/panic; echo c > /data/sysrq-trigger";
 
 #[test]

@@ -1,4 +1,4 @@
-//! Boards: a consensus on a runtime of its own, and what the tests say to it.
+//! Test nodes, each running Raft on its own runtime.
 
 use std::{
     collections::BTreeSet,
@@ -29,21 +29,21 @@ pub fn node(number: usize) -> NodeId {
     NodeId::from_random(number as u128)
 }
 
-/// Several boards, some of them running.
+/// Several nodes, some of them running.
 pub struct Boards {
     pub fabric: Fabric,
     folder: TempDir,
     running: Vec<Option<Board>>,
 }
 
-/// A running board.
+/// A running node.
 pub struct Board {
     pub consensus: Consensus,
     runtime: Option<Runtime>,
 }
 
 impl Drop for Board {
-    /// As SIGKILL would: nothing is finished, nobody is told.
+    /// Stops abruptly, like SIGKILL.
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_timeout(Duration::from_secs(5));
@@ -63,7 +63,7 @@ impl Boards {
         boards
     }
 
-    /// As many in a cluster that the first founded, all of them managers.
+    /// Starts a cluster of `count` managers, bootstrapped by the first.
     pub fn managing(count: usize) -> Self {
         let boards = Self::started(count);
         boards.found(0);
@@ -72,12 +72,12 @@ impl Boards {
         boards
     }
 
-    /// Where a board keeps its log.
+    /// Where a node keeps its log.
     pub fn folder(&self, number: usize) -> PathBuf {
         self.folder.path().join(number.to_string())
     }
 
-    /// Starts a board, or says why not.
+    /// Starts a node or returns the error.
     pub fn try_start(&mut self, number: usize) -> Result<(), StartError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
@@ -102,29 +102,29 @@ impl Boards {
         Ok(())
     }
 
-    /// Starts a board.
+    /// Starts a node.
     pub fn start(&mut self, number: usize) {
         self.try_start(number).expect("the consensus starts");
     }
 
-    /// Kills a board.
+    /// Kills a node.
     pub fn kill(&mut self, number: usize) {
         self.fabric.unplug(node(number));
         self.running[number] = None;
     }
 
-    /// Stops a board in good order.
+    /// Shuts a node down gracefully.
     pub fn shut_down(&mut self, number: usize) {
         self.run(number, self.consensus(number).shutdown());
         self.kill(number);
     }
 
-    /// A board's consensus.
+    /// A node's consensus.
     pub fn consensus(&self, number: usize) -> &Consensus {
         &self.running[number].as_ref().expect("the board runs").consensus
     }
 
-    /// A board's consensus, and where to run what is asked of it.
+    /// A node's consensus handle and runtime.
     pub fn door(&self, number: usize) -> (Consensus, Handle) {
         let board = self.running[number].as_ref().expect("the board runs");
         let runtime = board.runtime.as_ref().expect("it has a runtime");
@@ -136,7 +136,7 @@ impl Boards {
         board.runtime.as_ref().expect("it has a runtime").block_on(work)
     }
 
-    /// Founds a cluster.
+    /// Bootstraps a cluster.
     pub fn found(&self, number: usize) {
         let outcomes = self.run(number, self.consensus(number).found(vec![founding(number)]));
         for outcome in outcomes.expect("the cluster is founded") {
@@ -144,19 +144,19 @@ impl Boards {
         }
     }
 
-    /// Proposes through a board.
+    /// Proposes through a node.
     pub fn propose(&self, number: usize, command: Command) -> Result<Outcome, ProposeError> {
         let proposed = self.run(number, self.consensus(number).propose(vec![command]));
         Ok(proposed?.pop().expect("one outcome for one command"))
     }
 
-    /// Creates a service through a board, and expects that to work.
+    /// Creates a service through a node, and expects that to work.
     pub fn create(&self, number: usize, service: usize) {
         let outcome = self.propose(number, creation(service)).expect("it is agreed");
         outcome.expect("it is applied");
     }
 
-    /// Makes these boards the managers, on the leader.
+    /// Makes these nodes the managers, on the leader.
     pub fn change_voters(
         &self,
         leader: usize,
@@ -166,30 +166,30 @@ impl Boards {
         self.run(leader, self.consensus(leader).change_voters(voters))
     }
 
-    /// Makes a board the only manager.
+    /// Makes a node the only manager.
     pub fn go_on_alone(&self, number: usize) {
         let alone = self.run(number, self.consensus(number).go_on_alone());
         alone.expect("it goes on alone");
     }
 
-    /// What a board knows.
+    /// A node's cluster state.
     pub fn state(&self, number: usize) -> Arc<ClusterState> {
         Arc::clone(&self.consensus(number).state().borrow())
     }
 
-    /// Who leads, as a board sees it.
+    /// A node's view of the leadership.
     pub fn leadership(&self, number: usize) -> Leadership {
         self.consensus(number).leadership().borrow().clone()
     }
 
-    /// The board that leads, as itself sees it.
+    /// The node that considers itself the leader.
     pub fn leader(&self) -> Option<usize> {
         (0..self.running.len()).find(|number| {
             self.running[*number].is_some() && self.leadership(*number).is_leader_here
         })
     }
 
-    /// Waits for a leader among the running boards.
+    /// Waits for a leader among the running nodes.
     pub fn await_leader(&self) -> usize {
         let mut found = None;
         wait_until("there is a leader", || {
@@ -199,7 +199,7 @@ impl Boards {
         found.expect("just found")
     }
 
-    /// Waits until something holds on each of these boards.
+    /// Waits until something holds on each of these nodes.
     pub fn await_all(
         &self,
         boards: impl IntoIterator<Item = usize>,
@@ -213,7 +213,7 @@ impl Boards {
         }
     }
 
-    /// Waits until these boards hold the same, and returns it.
+    /// Waits until these nodes have the same state, and returns it.
     pub fn await_agreement(&self, boards: impl IntoIterator<Item = usize>) -> Arc<ClusterState> {
         let boards: Vec<usize> = boards.into_iter().collect();
         let began = Instant::now();
@@ -236,7 +236,7 @@ impl Boards {
     }
 }
 
-/// Waits, but not for ever.
+/// Waits for a condition, with a timeout.
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {

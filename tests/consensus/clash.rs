@@ -1,4 +1,4 @@
-//! Writers against failures: whatever was acknowledged is there at the end.
+//! Concurrent writes under failures: no acknowledged write may be lost.
 
 use std::{
     collections::BTreeSet,
@@ -16,10 +16,10 @@ use tokio::runtime::Handle;
 
 use crate::board::{Boards, creation, missing, node};
 
-/// A board's consensus, and where to run what is asked of it.
+/// A node's consensus handle and runtime.
 type Door = (Consensus, Handle);
 
-/// What writers need of the boards, which come and go under them.
+/// State shared with the writers while nodes restart.
 #[derive(Clone)]
 struct Office {
     doors: Arc<Mutex<Vec<Option<Door>>>>,
@@ -36,7 +36,7 @@ impl Office {
         self.doors.lock().unwrap()[number] = None;
     }
 
-    /// Writes through one board after the other; notes what was acknowledged.
+    /// Writes through the nodes round-robin and records acknowledgements.
     fn write(self, first: usize, step: usize) {
         let mut service = first;
         while !self.is_over.load(Ordering::Relaxed) && service < 900 {
@@ -45,7 +45,7 @@ impl Office {
                 let (answer, answered) = mpsc::sync_channel(1);
                 runtime.spawn(async move {
                     let proposed = consensus.propose(vec![creation(service)]).await;
-                    // The writer may have lost patience.
+                    // The writer may have timed out.
                     let _ = answer.send(proposed);
                 });
                 if let Ok(Ok(outcomes)) = answered.recv_timeout(Duration::from_secs(5))

@@ -1,5 +1,4 @@
-//! Cables between boards: pipes in memory that stall when they are cut, as a pulled cable does,
-//! and break when the board at the other end dies.
+//! An in-memory network. Connections stall when a link is cut and break when the peer dies.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +20,7 @@ use crate::versions::make_unknown;
 /// Bytes that a pipe holds.
 const PIPE: usize = 64 * 1024;
 
-/// How long a slow cable holds back what passes. Longer than the consensus waits between looks.
+/// The delay of a slow link, longer than the consensus poll interval.
 const HELD_BACK: Duration = Duration::from_millis(120);
 
 /// The cables.
@@ -35,17 +34,17 @@ pub struct Fabric {
 }
 
 impl Fabric {
-    /// Plugs a board in.
+    /// Plugs a node in.
     pub fn plug(&self, consensus: Consensus, runtime: Handle) {
         self.boards.lock().unwrap().insert(consensus.node(), (consensus, runtime));
     }
 
-    /// Forgets a board that died; its connections break.
+    /// Forgets a node that died; its connections break.
     pub fn unplug(&self, node: NodeId) {
         self.boards.lock().unwrap().remove(&node);
     }
 
-    /// Pulls a board's cable: nothing passes, and nothing says so.
+    /// Silently stalls all of a node's traffic.
     pub fn cut(&self, node: NodeId) {
         self.cut.send_if_modified(|cut| cut.insert(node));
     }
@@ -55,17 +54,17 @@ impl Fabric {
         self.cut.send_if_modified(|cut| cut.remove(&node));
     }
 
-    /// Makes a board's cable slow.
+    /// Makes a node's cable slow.
     pub fn slow_down(&self, node: NodeId) {
         self.delay(node, HELD_BACK);
     }
 
-    /// Holds back what a board says, and what it is told.
+    /// Delays a node's traffic in both directions.
     pub fn delay(&self, node: NodeId, by: Duration) {
         self.slow.lock().unwrap().insert(node, by);
     }
 
-    /// Lets nothing pass between two boards.
+    /// Lets nothing pass between two nodes.
     pub fn part(&self, one: NodeId, other: NodeId) {
         self.parted.lock().unwrap().extend([[one, other], [other, one]]);
     }
@@ -84,7 +83,7 @@ impl Fabric {
         };
     }
 
-    /// How a board reaches the others.
+    /// How a node reaches the others.
     pub fn dial(&self, from: NodeId) -> Dial {
         let fabric = self.clone();
         Arc::new(move |to| {
@@ -100,7 +99,7 @@ impl Fabric {
 
     async fn connect(&self, from: NodeId, to: NodeId) -> io::Result<BoxedStream> {
         let mut cut = self.cut.subscribe();
-        // Nobody answers through a cut cable; the dialler loses patience.
+        // A cut link never responds, so the dialler times out.
         let _ = cut.wait_for(|cut| !Self::is_at(cut, from, to)).await;
         let Some((consensus, runtime)) = self.boards.lock().unwrap().get(&to).cloned() else {
             return Err(io::ErrorKind::ConnectionRefused.into());
@@ -109,7 +108,7 @@ impl Fabric {
         let (far, theirs) = tokio::io::duplex(PIPE);
         let (near_read, near_write) = tokio::io::split(near);
         let (far_read, far_write) = tokio::io::split(far);
-        // Each direction lives on the receiving board's runtime, and dies with either.
+        // Each direction lives on the receiving node's runtime, and dies with either.
         runtime.spawn(self.clone().relay(near_read, far_write, from, to));
         tokio::spawn(self.clone().relay(far_read, near_write, from, to));
         runtime.spawn(async move { consensus.serve(from, Box::new(theirs)).await });

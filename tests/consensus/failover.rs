@@ -44,7 +44,7 @@ fn a_leader_whose_cable_is_pulled_notices_and_is_replaced() {
     boards.await_all([leader], "it follows", |_, it| it.leader == Some(node(successor)));
     println!("the healed board followed after {:?}", began.elapsed());
     assert!(missing(&boards.await_agreement(0..3), [1]).is_empty());
-    // Through the board that came back.
+    // Through the node that came back.
     boards.create(leader, 2);
 }
 

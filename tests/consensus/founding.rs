@@ -1,4 +1,4 @@
-//! One board: founds, agrees with itself, comes back.
+//! A single node bootstraps, commits and restarts.
 
 use std::time::Instant;
 

@@ -1,5 +1,5 @@
-//! The consensus of several boards in one process: their connections are pipes that can be cut,
-//! each board has a runtime of its own that can be killed, and the disks are real.
+//! The consensus of several nodes in one process: their connections are pipes that can be cut, each
+//! node has a runtime of its own that can be killed, and the disks are real.
 
 mod board;
 mod clash;

@@ -1,4 +1,4 @@
-//! Too few managers answer.
+//! Quorum loss.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use bramble_manager::consensus::ProposeError;
 
 use crate::board::{Boards, PATIENCE, creation, missing, node, wait_until};
 
-/// A proposal fails at once, in the operator's words.
+/// Asserts that a proposal fails promptly with a clear error.
 fn assert_no_quorum(boards: &Boards, through: usize, service: usize) {
     let began = Instant::now();
     let error = boards.propose(through, creation(service)).expect_err("there is no quorum");
@@ -66,7 +66,7 @@ fn a_write_that_the_quorum_is_lost_under_fails() {
     for other in (0..3).filter(|it| *it != leader) {
         boards.fabric.cut(node(other));
     }
-    // The leader does not know yet and takes it.
+    // The leader has not noticed yet and accepts the proposal.
     let began = Instant::now();
     let error = boards.propose(leader, creation(1)).expect_err("there is no quorum");
     println!("refused after {:?}: {error}", began.elapsed());
@@ -94,8 +94,8 @@ fn a_board_that_restarts_without_a_quorum_knows_what_it_knew() {
         boards.kill(board);
     }
     boards.start(follower);
-    // All but what was last committed, which nothing followed to say so; one more if the follower
-    // heard of that commit after the last item.
+    // The last commit may be missing, because no later entry records it; so may one more, if the
+    // follower learned of that commit after the last entry.
     assert!(missing(&boards.state(follower), 0..8).is_empty());
     assert!(boards.state(follower).cluster().is_some());
     wait_until("it reports the lost quorum", || boards.leadership(follower).quorum_lost.is_some());

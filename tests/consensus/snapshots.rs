@@ -1,4 +1,4 @@
-//! The log's beginning is replaced by a snapshot, which is also what a newcomer gets.
+//! Log compaction, and snapshot transfer to new members.
 
 use bramble_cluster::{Command, DocumentId, DocumentKind, DocumentSpec, JoinSecrets, limits};
 
@@ -39,7 +39,7 @@ fn a_newcomer_gets_the_snapshot_and_the_rest_of_the_log() {
     let state = boards.await_agreement(0..2);
     assert!(missing(&state, 0..301).is_empty());
     assert!(boards.folder(1).join("snapshot/snapshot").exists(), "it came as a snapshot");
-    // And it is as good as any: both come back from what they have.
+    // Both nodes can restart from their stored state.
     boards.create(1, 301);
     for board in 0..2 {
         boards.kill(board);

@@ -1,4 +1,4 @@
-//! Disks: a full one, and what a commit costs. Needs root: the board's folder is a file system of
+//! Disks: a full one, and what a commit costs. Needs root: the node's directory is a file system of
 //! its own.
 
 use std::{
@@ -57,7 +57,7 @@ impl Drop for Disk {
     }
 }
 
-/// Takes what is left of a disk, and says by which file.
+/// Fills the disk and returns the filler file.
 fn fill(folder: &Path) -> PathBuf {
     let filler = folder.join("rest");
     fs::write(&filler, vec![7; 64 * 1024 * 1024]).expect_err("the disk is full");
@@ -73,13 +73,13 @@ fn a_full_disk_is_refused_in_clear_words_and_goes_on_when_there_is_room() {
     boards.create(0, 1);
     let filler = folder.join("filler");
     fs::write(&filler, vec![7; 10 * 1024 * 1024]).expect("some room is taken");
-    // What the file system says is believed for a second.
+    // Free space is cached for a second.
     let full = ProposeError::DiskFull { node: node(0) };
     wait_until("it is noticed", || boards.propose(0, creation(0)) == Err(full.clone()));
     let text = full.to_string();
     assert!(text.starts_with("the disk of node 0000000000000000000000000 is full"), "{text}");
     assert!(boards.leadership(0).is_leader_here, "it goes on leading");
-    // Not even a restart needs room.
+    // A restart needs no free space.
     let rest = fill(&folder);
     boards.kill(0);
     boards.start(0);
@@ -147,7 +147,7 @@ fn a_log_goes_on_in_its_reserve_and_gets_a_new_one_when_there_is_room() {
     let _disk = Disk::small(&folder);
     boards.found(0);
     let filler = fill(&folder);
-    // What a board says of itself goes on. Each time it is 64 KiB, and there is no room for any.
+    // Node descriptions are still accepted. Each is 64 KiB, and the disk has no space for any.
     let describe = |boards: &Boards, time: usize| {
         let label = |number| (format!("{number}"), format!("{time:04096}"));
         let engine_labels = (0..16).map(label).collect();

@@ -1,4 +1,4 @@
-//! Who votes changes.
+//! Changes to the set of voters.
 
 use std::{
     fs,
@@ -32,7 +32,7 @@ fn a_dismissed_manager_forgets_its_log_and_may_come_back() {
     assert_eq!(boards.leadership(leader).voters.len(), 3);
 }
 
-/// The founder begins to take two boards in, over a slow cable, and gets no further than to count their votes.
+/// Starts adding two voters over a slow link, and interrupts the change once their votes count.
 fn interrupt_taking_in(boards: &Boards) {
     boards.fabric.delay(node(0), Duration::from_millis(100));
     let (consensus, runtime) = boards.door(0);
@@ -46,8 +46,8 @@ fn interrupt_taking_in(boards: &Boards) {
     });
 }
 
-/// Their votes counted when they had the beginning of the log, by which they are no managers. So they forgot it
-/// when the founder fell silent, and there was never a quorum again.
+/// Regression: their votes counted while they had only a log prefix in which they were not
+/// managers. They discarded it when the leader became unreachable, losing quorum permanently.
 #[test]
 fn new_managers_keep_their_log_though_the_founder_falls_silent_while_it_takes_them_in() {
     let boards = Boards::started(3);
@@ -65,8 +65,8 @@ fn new_managers_keep_their_log_though_the_founder_falls_silent_while_it_takes_th
     assert!(missing(&boards.await_agreement(0..3), 0..=20).is_empty());
 }
 
-/// Half-way the old voters and the new ones must both agree, and the old ones are the founder alone. It stayed
-/// so for good if the founder lost the lead for a moment just then.
+/// Joint consensus needs both voter sets, and the old set is the bootstrap node alone. Regression:
+/// a brief loss of leadership left the cluster in that state permanently.
 #[test]
 fn three_managers_outlive_their_founder_though_it_was_interrupted_while_it_took_them_in() {
     let boards = Boards::started(3);
@@ -82,8 +82,8 @@ fn three_managers_outlive_their_founder_though_it_was_interrupted_while_it_took_
     });
 }
 
-/// The beginning of the log says that it votes alone. By that it led at once, the cluster's leader
-/// stepped down for it, and so on for a minute.
+/// The log prefix lists it as the only voter. Regression: it became leader immediately and deposed
+/// the real one, repeatedly for a minute.
 #[test]
 fn a_founder_that_is_taken_in_again_does_not_lead_by_the_beginning_of_its_log() {
     const ITEMS: usize = 50;
@@ -174,7 +174,7 @@ fn a_manager_dismissed_while_it_was_away_learns_it_when_it_comes_back() {
     assert!(seen.is_leader_here && seen.term == term, "{seen:?}");
 }
 
-/// It stands for no election, by which others learn that they are out.
+/// It starts no elections, which is how other voters learn of their removal.
 #[test]
 fn a_manager_dismissed_while_its_log_was_being_filled_learns_it_too() {
     let mut boards = Boards::managing(3);
@@ -220,7 +220,7 @@ fn a_voter_that_cannot_be_reached_is_not_made_one() {
     boards.await_agreement(0..2);
 }
 
-/// It went on getting the log, with all secrets in it, until the managers next changed.
+/// Regression: it kept receiving the log, including secrets, until the next membership change.
 #[test]
 fn a_board_that_is_not_made_a_manager_after_all_forgets_the_log() {
     let boards = Boards::started(3);

@@ -1,6 +1,6 @@
-//! `config.txt`, as far as it says what a machine starts with.
+//! The boot settings in `config.txt`.
 
-/// What of it counts for one partition and model.
+/// The settings that apply to one partition and model.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// The kernel's file.
@@ -9,7 +9,7 @@ pub struct Config {
     pub initramfs: Option<String>,
     /// The file of the command line.
     pub cmdline: String,
-    /// Seconds until the watchdog bites.
+    /// The watchdog timeout in seconds.
     pub watchdog_seconds: Option<u32>,
 }
 

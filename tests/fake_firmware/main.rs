@@ -1,5 +1,5 @@
 //! `fake-firmware IMAGE FOLDER [power|reboot|watchdog]`: chooses what a machine starts with, puts
-//! its files into the folder and prints where they are, as JSON.
+//! its files into the directory and prints where they are, as JSON.
 
 use std::{error::Error, path::Path};
 

@@ -1,4 +1,4 @@
-//! A computer that is no board uses the cluster, and nobody else does.
+//! Remote access is limited to clients with credentials.
 
 use std::{
     fs,
@@ -19,11 +19,11 @@ fn openssl(arguments: &[&str]) {
     assert!(output.status.success(), "openssl {arguments:?}: {}", both(&output));
 }
 
-/// The certificate and the key by which a board shows the others who it is, taken from its disk.
+/// Extracts a node's certificate and key from its disk.
 fn stolen_from(lab: &Lab, board: u8, folder: &Path) -> (PathBuf, PathBuf) {
     let peering = lab.folder().join(board.to_string()).join("data/peering");
     let membership = fs::read(peering.join("membership")).expect("the board is a member");
-    // Two certificates, each a sequence with a length of two bytes: the authority's, then its own.
+    // Two DER sequences with two-byte lengths: the CA certificate, then the node's.
     let start = |from: usize| {
         let begins = membership[from..].windows(2).position(|bytes| bytes == [0x30, 0x82]);
         from + begins.expect("a certificate")
@@ -35,7 +35,7 @@ fn stolen_from(lab: &Lab, board: u8, folder: &Path) -> (PathBuf, PathBuf) {
     let identity = fs::read(peering.join("identity")).expect("the board has an identity");
     let marked = identity.windows(4).position(|bytes| bytes == [0x04, 0x22, 0x04, 0x20]);
     let secret = marked.expect("an Ed25519 key") + 4;
-    // The key as PKCS #8's first version has it, which every program reads.
+    // PKCS #8 version 1, which every tool can read.
     let begins = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
     let key = [&begins, &identity[secret..secret + 32]].concat();
     let (certificate_path, key_path) = (folder.join("node.pem"), folder.join("node-key.pem"));
@@ -71,7 +71,7 @@ impl Drop for Stream {
     }
 }
 
-/// `bramble top` draws on a terminal until a key ends it, and prints the boards where there is none.
+/// `bramble top` draws on a terminal until a key ends it, and prints the nodes where there is none.
 fn looks_on(lab: &Lab, computer: &Computer) {
     let (program, bundle) = (crate::lab::binary(), computer.bundle("laptop"));
     let access = format!("--host tcp://10.67.0.3:2376 --cert-path {}", bundle.display());
@@ -113,7 +113,7 @@ fn the_cli_explains_read_only_and_revoked_credentials() {
     assert!(output.starts_with("bramble: this client credential was revoked"), "{output}");
 }
 
-/// Four boards: three managers, and a worker that holds no log.
+/// Four nodes: three managers, and a worker that holds no log.
 #[test]
 fn a_computer_with_an_access_uses_the_cluster_until_it_is_withdrawn() {
     let lab = Lab::with_whoami(4);
@@ -223,7 +223,7 @@ fn a_thousand_connections_keep_nobody_out() {
     computer.gets(&lab, "laptop", &[]);
     lab.wait("the board lets the computer in", || computer.gets_in(1, "laptop"));
     let _silent = computer.connects(1, 1_000);
-    // From the same address: its own silent connections give way.
+    // From the same address, so its own idle connections are evicted.
     let listed = computer.try_docker(1, "laptop", &["node", "ls", "--format", "{{.Status}}"]);
     assert_eq!(both(&listed).lines().collect::<Vec<_>>(), ["Ready"; 3]);
     let own = lab.docker(1, &["node", "ls", "--format", "{{.Status}}"]);

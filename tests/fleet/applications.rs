@@ -1,4 +1,4 @@
-//! Whole applications: services that wait for each other, that are tested, and that end when they are done.
+//! Applications with dependencies, health checks and jobs.
 
 use std::{fs, process::Command};
 
@@ -7,7 +7,7 @@ use crate::{
     network_faults::with_busybox,
 };
 
-/// A database that works once `/tmp/works` is there, a job that lets it work, and who needs both.
+/// A database that is healthy once `/tmp/works` exists, a setup job, and a service that needs both.
 const SHOP: &str = r#"
 services:
   web:
@@ -75,7 +75,7 @@ fn an_application_starts_in_order_and_what_stops_working_is_replaced() {
     lab.wait("nothing is left", || lab.container_processes(1).is_empty());
 }
 
-/// The stack of a file that is watched is what the file says, whenever that makes sense.
+/// A watched stack follows every valid version of its file.
 fn follows_its_file(lab: &Lab, file: &str) {
     let said = lab.folder().join("watching.txt");
     let mut watching = Command::new(binary())

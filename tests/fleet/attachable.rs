@@ -1,4 +1,4 @@
-//! Containers of boards' own on networks that span the cluster.
+//! Standalone containers on overlay networks.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ fn run(lab: &Lab, board: u8, name: &str, options: &[&str]) {
     lab.docker(board, &[&run[..], options, &["busybox", "sh", "-c", WEB]].concat());
 }
 
-/// Whether a container on a board finds a page at a name of the network `shop`.
+/// Whether a container on a node finds a page at a name of the network `shop`.
 fn finds(lab: &Lab, board: u8, name: &str, page: &str) -> bool {
     let request = r"printf 'GET / HTTP/1.0\r\n\r\n'";
     let line = format!("{request} | busybox nc -w 2 {name} 80 | busybox tail -n 1");
@@ -23,7 +23,7 @@ fn finds(lab: &Lab, board: u8, name: &str, page: &str) -> bool {
     both(&lab.try_docker(board, &ask)).lines().any(|line| line == page)
 }
 
-/// The containers on the network, as a board tells it, and the address of each.
+/// The network's containers and addresses, as a node reports them.
 fn residents(lab: &Lab, board: u8) -> Vec<(String, String)> {
     let format = "{{range .Containers}}{{.Name}} {{.IPv4Address}}\n{{end}}";
     let listed = lab.docker(board, &["network", "inspect", "--format", format, "shop"]);
@@ -74,7 +74,7 @@ fn containers_of_boards_own_meet_services_and_each_other_on_an_attachable_networ
     lab.docker(1, &["network", "disconnect", "shop", "late"]);
     lab.wait("and gone", || !residents(&lab, 2).iter().any(|(name, _)| name == "late"));
 
-    // The next daemon goes on with what containers have; a board that had no power starts them anew.
+    // Attachments survive a daemon restart, and containers restart after a power loss.
     lab.crash(1);
     lab.kill(2);
     lab.start(2);

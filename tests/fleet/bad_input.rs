@@ -4,7 +4,7 @@ use std::fs;
 
 use crate::lab::{Lab, both};
 
-/// Runs the client, which must fail and say all of `words`.
+/// Asserts that the client fails and prints all of `words`.
 fn refused(lab: &Lab, arguments: &[&str], words: &[&str]) {
     let output = lab.try_docker(1, arguments);
     let said = both(&output);
@@ -48,7 +48,7 @@ fn a_size_that_the_disk_cannot_keep_a_container_to_is_refused() {
         refused(&lab, &["create", "--storage-opt", option, "whoami"], &[word]);
     }
     assert_eq!(lab.docker(1, &["ps", "--all", "--quiet"]).trim(), "");
-    // The board ends before its disk.
+    // Stop the node before removing its disk.
     drop(lab);
 }
 
@@ -79,7 +79,7 @@ fn a_task_that_fits_nowhere_stays_pending_and_says_why_in_one_line() {
         said.contains("Pending") && said.contains("kitchen")
     });
     assert_eq!(said.trim().lines().count(), 1, "{said}");
-    // As soon as a board satisfies it, it runs.
+    // As soon as a node satisfies it, it runs.
     lab.docker(1, &["node", "update", "--label-add", "room=kitchen", "board2"]);
     lab.wait("it runs in the kitchen", || lab.running(1, "picky") == [2]);
 }

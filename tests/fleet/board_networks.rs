@@ -1,4 +1,4 @@
-//! What belongs to one board alone: its volumes, the networks of its own containers, and their ports.
+//! Node-local volumes, networks and published ports.
 
 use std::process::{Command, Output};
 
@@ -16,7 +16,7 @@ fn run(lab: &Lab, name: &str, options: &[&str], line: &str) {
     lab.docker(1, &[&run[..], options, &["busybox", "sh", "-c", line]].concat());
 }
 
-/// What a container sees, asked by a program that is started for it.
+/// Runs a shell command in a temporary container.
 fn ask(lab: &Lab, options: &[&str], line: &str) -> Output {
     lab.try_docker(1, &[&["run", "--rm"], options, &["busybox", "sh", "-c", line]].concat())
 }
@@ -27,7 +27,7 @@ fn get(host: &str, port: u16) -> String {
     format!("{request} | busybox nc -w 2 {host} {port} | busybox tail -n 1")
 }
 
-/// What answers at an address, asked from the board.
+/// Fetches a URL from the node.
 fn fetch(lab: &Lab, url: &str) -> Option<String> {
     let mut curl = lab.on_board(1, "curl");
     let output = curl.args(["--silent", "--fail", "--max-time", "5", url]).output().expect("curl");
@@ -110,7 +110,7 @@ fn containers_of_a_board_find_each_other_by_name_and_are_reached_at_its_ports() 
     lab.wait("a flushed firewall is whole again", || {
         fetch(&lab, "http://10.67.0.1:8080/").is_some()
     });
-    // The next daemon goes on with what containers have.
+    // Container networking survives a daemon restart.
     lab.crash(1);
     lab.wait("names are answered again", || answers("front", "web", 80, "web"));
     lab.wait("its ports are known to be taken", || {

@@ -1,4 +1,5 @@
-//! `docker build` on a board, by the real client. The tutorials' Dockerfiles are built in `transcripts`.
+//! `docker build` on a node, by the real client. The tutorials' Dockerfiles are built in
+//! `transcripts`.
 
 use std::{
     fs,

@@ -2,7 +2,7 @@
 
 use crate::lab::{Lab, both};
 
-/// What `docker node ls` says of the boards, sorted: name, status, what it manages.
+/// The sorted name, status and manager status from `docker node ls`.
 fn nodes(lab: &Lab, board: u8) -> Vec<String> {
     let format = "{{.Hostname}} {{.Status}} {{.ManagerStatus}}";
     let listed = lab.docker(board, &["node", "ls", "--format", format]);
@@ -126,7 +126,7 @@ fn of_boards_without_a_key_one_founds_and_no_other_is_a_member_before_it_is_let_
     );
     lab.bramble(&["node", "admit", "board2"]);
     lab.wait("that one alone is a member", || members() == "board1 Ready\nboard2 Ready\n");
-    // Whom the leader forgets with its power, asks again.
+    // A pending node asks again after the leader restarts and forgets it.
     for board in 1..=2 {
         lab.kill(board);
         lab.start(board);

@@ -1,6 +1,6 @@
-//! Boards lose cables, power, daemons, the time and the room on their disks, one, two, most or all at once, while
-//! clients write and read. Whenever that stops, the cluster is soon as it should be: it has all that it
-//! acknowledged, once, and runs exactly what is wanted.
+//! Injects link, power, daemon, clock and disk faults into any number of nodes while clients read
+//! and write. Afterwards the cluster must converge promptly, with each acknowledged write applied
+//! once and exactly the desired tasks running.
 
 mod clients;
 mod clock;
@@ -26,17 +26,17 @@ use self::{
 };
 use crate::{disks::Disk, footprint::resident, lab::Lab, network_faults::with_busybox};
 
-/// Of each board's disk.
+/// The size of each node's disk.
 const MEBIBYTES: u64 = 160;
-/// How long the check does this; `tests/run chaos` does it longer.
+/// The duration in CI; `tests/run chaos` runs longer.
 const MINUTES: f64 = 2.0;
-/// Blows before each look at what became of all.
+/// Rounds of faults between convergence checks.
 const BLOWS: u64 = 4;
-/// How long the cluster may take to be well, before it counts as a fault.
+/// The convergence timeout.
 const REST_WITHIN: Duration = Duration::from_secs(45);
 const MIB: f64 = 1_048_576.0;
 
-/// What the dearest board costs while there is no service: its keeper and its daemon, and its disk.
+/// The highest per-node usage of supervisor, daemon and disk while no service exists.
 #[derive(Debug, Clone, Copy)]
 struct Cost {
     memory: f64,
@@ -59,7 +59,7 @@ impl Cost {
         }
     }
 
-    /// What of it has grown by more than chance explains.
+    /// The resources that grew beyond the noise threshold.
     fn drift(first: Self, last: Self) -> Vec<String> {
         let grown = [
             ("MiB of memory", first.memory, last.memory, 16.0),
@@ -72,7 +72,7 @@ impl Cost {
     }
 }
 
-/// Ends the clients, also when the campaign fails.
+/// Stops the clients on drop, even if the test fails.
 struct Ending<'a>(&'a Clients);
 
 impl Drop for Ending<'_> {
@@ -109,7 +109,7 @@ fn nothing_acknowledged_is_lost_or_done_twice_whatever_happens_to_boards() {
         let evidence = keep_evidence(&lab, seed);
         panic!("seed {seed}, the boards' logs are in {evidence}:\n{}", complaints.join("\n"));
     }
-    // The boards end before their disks.
+    // Stop the nodes before removing their disks.
     drop(lab);
 }
 
@@ -165,7 +165,7 @@ fn campaign(lab: &Lab, disks: &[Disk], clients: &Clients, mut random: Random, la
     figures::tell(what, rests.last().copied().unwrap_or_default(), "s");
 }
 
-/// The line by which a board's daemon told that it panicked.
+/// The panic line in a node's log, if any.
 fn panic_of(lab: &Lab, board: u8) -> Option<String> {
     let log = fs::read(lab.folder().join(board.to_string()).join("log")).unwrap_or_default();
     let log = String::from_utf8_lossy(&log);

@@ -1,4 +1,4 @@
-//! The real `docker` client works against any board.
+//! The real `docker` client works against any node.
 
 use crate::lab::{Lab, both};
 

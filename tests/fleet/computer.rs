@@ -1,4 +1,4 @@
-//! A computer that is no board, beside a lab.
+//! A client computer on a lab's network.
 
 use std::{
     fs,
@@ -12,8 +12,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::lab::{Lab, both};
 
-/// A computer beside a lab: it reaches the boards' network, and has nothing of theirs but what it is
-/// given.
+/// A computer that can reach the nodes but has only the credentials issued to it.
 pub struct Computer {
     pub network: PathBuf,
     pub folder: PathBuf,
@@ -41,7 +40,7 @@ impl Computer {
         Self { network, folder: lab.folder().join("computer") }
     }
 
-    /// Has a member give it an access.
+    /// Issues client credentials for it.
     pub fn gets(&self, lab: &Lab, name: &str, more: &[&str]) -> String {
         fs::create_dir_all(&self.folder).expect("it has a folder");
         let folder = self.bundle(name);
@@ -76,7 +75,7 @@ impl Computer {
         self.docker(board, name, arguments).output().expect("the docker client is installed")
     }
 
-    /// Does what a person was told to, by the line that begins so.
+    /// Runs the printed instruction that starts with `begins`.
     pub fn follow(&self, said: &str, begins: &str) -> String {
         let line = said.lines().map(str::trim).find(|line| line.starts_with(begins));
         let line = line.unwrap_or_else(|| panic!("no `{begins}` in: {said}"));
@@ -85,7 +84,7 @@ impl Computer {
         both(&output)
     }
 
-    /// Connects to a board at the ports that are open to everybody, in turn, and says nothing.
+    /// Opens idle connections to a node's public ports, round-robin.
     pub fn connects(&self, board: u8, times: usize) -> Vec<TcpStream> {
         let network = fs::File::open(&self.network).expect("it has a network");
         let connect = move || {
@@ -98,7 +97,7 @@ impl Computer {
         std::thread::spawn(connect).join().expect("it has connected")
     }
 
-    /// Whether a board answers to whoever shows this certificate; it may show whatever it likes.
+    /// Whether a node accepts this client certificate. The server's is not verified.
     pub fn is_answered(&self, board: u8, shown: Option<(&Path, &Path)>) -> bool {
         let mut curl = self.command("curl");
         curl.args(["--silent", "--insecure", "--max-time", "5"]);
@@ -111,7 +110,7 @@ impl Computer {
         output.status.success()
     }
 
-    /// Whether a board answers to whoever has a bundle.
+    /// Whether a node accepts the named credentials.
     pub fn gets_in(&self, board: u8, name: &str) -> bool {
         let bundle = self.bundle(name);
         self.is_answered(board, Some((&bundle.join("cert.pem"), &bundle.join("key.pem"))))

@@ -1,4 +1,4 @@
-//! Containers that somebody runs on one board, by the real client.
+//! Standalone containers, driven by the Docker CLI.
 
 use std::{
     fs::File,
@@ -11,7 +11,7 @@ use bramble_images::{FileContent, ImageBuilder};
 
 use crate::lab::{Lab, both};
 
-/// A lab of one board, whose image `shell` has busybox and runs its shell.
+/// A lab of one node, whose image `shell` has busybox and runs its shell.
 fn lab_with_shell() -> Lab {
     let lab = Lab::up(1);
     let mut image = ImageBuilder::new()
@@ -50,7 +50,7 @@ fn inspect(lab: &Lab, name: &str, format: &str) -> String {
     lab.docker(1, &["inspect", "--format", format, name]).trim().to_owned()
 }
 
-/// Whoever types control and `p`, then control and `q`, leaves what runs to itself.
+/// Ctrl-P, Ctrl-Q detaches and leaves the container running.
 fn leave_by_keys(lab: &Lab) {
     let mut client = Command::new("script")
         .env("DOCKER_HOST", format!("unix://{}", lab.socket(1).display()))
@@ -60,7 +60,7 @@ fn leave_by_keys(lab: &Lab) {
         .spawn()
         .expect("these tests need `script`");
     lab.wait("it runs", || lab.docker(1, &["ps", "--quiet"]).lines().count() == 1);
-    // Before the client has taken over the terminal, that keeps the second key to itself.
+    // The terminal swallows Ctrl-Q until the client enables raw mode.
     lab.wait("it leaves", || {
         let typed = client.stdin.as_mut().expect("a pipe").write_all(b"\x10\x11");
         typed.is_err() || client.try_wait().expect("a client").is_some()
@@ -80,12 +80,12 @@ fn docker_run_is_as_people_know_it() {
     assert_eq!(run(&["shell", "no-such-program"]).status.code(), Some(127));
     assert_eq!(run(&["shell", "/tmp"]).status.code(), Some(126));
     assert_eq!(run(&["--log-driver", "magic", "shell"]).status.code(), Some(125));
-    // What is typed arrives whole, and its end does too.
+    // All input arrives, followed by end of file.
     let text = "0123456789\n".repeat(50_000);
     let echoed = typed(&lab, &["run", "--rm", "-i", "shell", "cat"], &text);
     assert_eq!(echoed.stdout.len(), text.len(), "{}", String::from_utf8_lossy(&echoed.stderr));
     leave_by_keys(&lab);
-    // A container takes its name with it.
+    // Removing a container frees its name.
     assert_eq!(run(&["--name", "once", "shell", "true"]).status.code(), Some(0));
     assert_eq!(run(&["--name", "once", "shell", "true"]).status.code(), Some(0));
     assert_eq!(lab.docker(1, &["ps", "--all", "--quiet"]), "");
@@ -107,7 +107,7 @@ fn a_container_lives_until_it_is_removed() {
     assert_eq!(inspect(&lab, "one", "{{.State.Status}} {{.State.ExitCode}}"), "exited 137");
     assert_eq!(lab.docker(1, &["ps", "--quiet"]), "");
     lab.docker(1, &["start", "one"]);
-    // What it wrote is still there, and so is what it said.
+    // Its files and logs persist.
     lab.wait("it speaks again", || lab.docker(1, &["logs", "one"]) == "run\nrun\nrun\n");
     lab.docker(1, &["pause", "one"]);
     assert!(lab.docker(1, &["ps", "--format", "{{.Status}}"]).contains("(Paused)"));

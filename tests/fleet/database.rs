@@ -1,6 +1,5 @@
-//! A database under write load while its boards lose cables, power and daemons, and while it is drained,
-//! updated and moved: every row that it has acknowledged stays, there is never a second one, and never one
-//! that is empty.
+//! A database under write load during link, power and daemon faults, drains, updates and
+//! migrations. No acknowledged row may be lost, and no second or empty instance may run.
 
 use std::{
     collections::BTreeSet,
@@ -22,19 +21,19 @@ use bramble_tests::figures;
 
 use crate::lab::{Lab, binary, both};
 
-/// Debian's Redis: the program that checks files is the server, when it is called so.
+/// Debian's Redis is a multi-call binary that acts as the server when invoked under that name.
 const REDIS: &str = "/usr/bin/redis-check-rdb";
-/// How many faults the check tries; `tests/run database` tries more.
+/// The number of faults in CI; `tests/run database` injects more.
 const FAULTS: usize = 8;
 /// Rows that must be written after each fault before the next.
 const ROWS: u64 = 20;
 /// How long the database may take for an answer; it flushes every write.
 const ANSWER: Duration = Duration::from_secs(5);
 
-/// What is done to a board or to the service.
+/// A fault injected into a node or the service.
 type Fault = fn(&Scene);
 
-/// What happens to the database, in the order in which the check tries it.
+/// The faults, in the order that CI injects them.
 const KINDS: &[(&str, Fault)] = &[
     ("its volume moves to another board", |scene| {
         let (_, to) = scene.places();
@@ -88,7 +87,7 @@ const KINDS: &[(&str, Fault)] = &[
     }),
     ("its service is updated", |scene| {
         let (_, witness) = scene.places();
-        // To its end, or the old one's rows would count as the new one's.
+        // Wait for the update, or the old task's rows would count for the new one.
         let update = ["service", "update", "--update-monitor=1s", "--force", "--quiet", "db"];
         scene.lab.docker(witness, &update);
     }),
@@ -113,7 +112,7 @@ const KINDS: &[(&str, Fault)] = &[
     }),
 ];
 
-/// A lab with a database, and who writes to it.
+/// A lab with a database and its write load.
 struct Scene {
     lab: Lab,
     load: Load,
@@ -185,7 +184,7 @@ impl Scene {
         sockets(&self.lab)
     }
 
-    /// The board that has the database, and one that has not.
+    /// The node that has the database, and one that has not.
     fn places(&self) -> (u8, u8) {
         self.lab.wait("it runs", || self.home().is_some());
         let home = self.home().expect("it runs");
@@ -194,7 +193,7 @@ impl Scene {
         (home, others[other])
     }
 
-    /// The board where the service's task runs.
+    /// The node where the service's task runs.
     fn home(&self) -> Option<u8> {
         (1..=self.lab.boards).find_map(|board| self.lab.running(board, "db").first().copied())
     }
@@ -216,7 +215,7 @@ impl Scene {
         command
     }
 
-    /// Runs `bramble` against a board; the test fails if it does.
+    /// Runs `bramble` against a node; the test fails if it does.
     fn must(&self, board: u8, arguments: &[&str]) {
         let output: Output = self.command(board, arguments).output().expect("bramble starts");
         assert!(output.status.success(), "bramble {arguments:?}: {}", both(&output));
@@ -260,14 +259,14 @@ fn write_image(archive: &Path) {
     image.write_archive(&"redis".parse().expect("a name"), file).expect("redis is installed");
 }
 
-/// Where the database answers, on whichever board it is.
+/// Where the database answers, on whichever node it is.
 fn sockets(lab: &Lab) -> Vec<PathBuf> {
     let volume =
         |board: u8| lab.folder().join(board.to_string()).join("data/volumes/db/data/socket");
     (1..=lab.boards).map(volume).collect()
 }
 
-/// The processes of all databases of a lab, on whichever board and volume.
+/// The processes of all databases of a lab, on whichever node and volume.
 fn servers(lab: &Path) -> BTreeSet<u32> {
     let lab = lab.file_name().and_then(|name| name.to_str()).expect("a name");
     let processes = fs::read_dir("/proc").expect("it is there").flatten();
@@ -280,7 +279,7 @@ fn servers(lab: &Path) -> BTreeSet<u32> {
     processes.filter(is_server).collect()
 }
 
-/// A conversation with the database.
+/// A database connection.
 struct Database {
     reader: BufReader<UnixStream>,
 }
@@ -312,7 +311,7 @@ impl Database {
     }
 }
 
-/// Somebody who writes row after row, and somebody who looks that there is one database.
+/// A writer thread, and a monitor that checks that only one database runs.
 struct Load {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
@@ -323,7 +322,7 @@ struct Shared {
     acknowledged: AtomicU64,
     has_ended: AtomicBool,
     complaints: Mutex<Vec<String>>,
-    /// Held for each row, and by whoever wants that none is written.
+    /// Held for each write, and to pause writes.
     writing: Mutex<()>,
 }
 
@@ -353,7 +352,7 @@ impl Load {
         act();
     }
 
-    /// Ends both, and says how many rows were acknowledged.
+    /// Stops both threads and returns the number of acknowledged rows.
     fn end(&self) -> u64 {
         self.shared.has_ended.store(true, Ordering::SeqCst);
         let _writing = self.shared.writing.lock().expect("a lock");
@@ -393,7 +392,7 @@ impl Shared {
         }
     }
 
-    /// Connects, and looks that nothing is missing.
+    /// Connects and checks that no row is missing.
     fn connect(&self, sockets: &[PathBuf], rows: u64) -> Option<Database> {
         let mut database = Database::connect(sockets)?;
         let found: u64 = database.ask(&["DBSIZE"])?.parse().ok()?;

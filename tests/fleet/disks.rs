@@ -1,4 +1,4 @@
-//! Disks of a board's own: they can be full, and they can stand still.
+//! Per-node disks that can be filled or frozen.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -10,19 +10,20 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use crate::lab::Lab;
 
-/// The least that a file takes.
+/// The file system's block size.
 const BLOCK: u64 = 4096;
 
-/// A small ext4 that a board of a lab has its data on. It must outlive the lab.
+/// A small ext4 that a node of a lab has its data on. It must outlive the lab.
 pub struct Disk {
     board: u8,
-    /// Where it is mounted: outside of the lab's folder, whose keeper unmounts what it finds there.
+    /// Where it is mounted: outside of the lab's directory, whose supervisor unmounts what it finds
+    /// there.
     folder: PathBuf,
     image: PathBuf,
 }
 
 impl Disk {
-    /// Moves a board's data to a disk of so many MiB; the board is without power meanwhile.
+    /// Moves a node's data to a disk of so many MiB; the node is without power meanwhile.
     pub fn give(lab: &Lab, board: u8, mebibytes: u64) -> Self {
         let folder = PathBuf::from(format!("{}-disk{board}", lab.folder().display()));
         let image = folder.with_extension("image");
@@ -44,7 +45,7 @@ impl Disk {
         self.board
     }
 
-    /// Takes all that is left but so many bytes, at once.
+    /// Fills the disk, leaving `left` bytes.
     pub fn fill(&self, left: u64) {
         let filler = OpenOptions::new().create(true).append(true).open(self.filler());
         let filler = filler.expect("a file");
@@ -58,17 +59,17 @@ impl Disk {
         }
     }
 
-    /// Gives back what was taken.
+    /// Removes the filler.
     pub fn clear(&self) {
         drop(fs::remove_file(self.filler()));
     }
 
-    /// From now on who writes waits. Nothing happens if they do already.
+    /// Blocks writes. Idempotent.
     pub fn freeze(&self) {
         self.hold("--freeze");
     }
 
-    /// Lets those go on who wait.
+    /// Unblocks writes.
     pub fn thaw(&self) {
         self.hold("--unfreeze");
     }
@@ -83,7 +84,7 @@ impl Disk {
         disk.f_bavail * disk.f_frsize
     }
 
-    /// Forgets all that the board has written, as a new card does. The board must be without power.
+    /// Forgets all that the node has written, as a new card does. The node must be without power.
     pub fn wipe(&self) {
         for entry in fs::read_dir(&self.folder).expect("it is mounted").flatten() {
             run("rm", &["-rf"], &[&entry.path()]);

@@ -1,4 +1,4 @@
-//! Debian's `dockerd`, to compare with. It keeps its hands off this machine's networks.
+//! Debian's `dockerd`, for comparison. It does not change the host's networks.
 
 use std::{
     fs::{self, File},
@@ -15,10 +15,10 @@ use crate::{
     lab::{Lab, both},
 };
 
-/// How long it may take to begin.
+/// Startup timeout.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// One that ends with the test.
+/// A daemon that stops when the test ends.
 pub struct Dockerd {
     folder: PathBuf,
     daemon: Child,
@@ -63,7 +63,7 @@ impl Dockerd {
         dockerd
     }
 
-    /// Where it answers.
+    /// Its API endpoint.
     pub fn host(&self) -> String {
         format!("unix://{}", self.folder.join("sock").display())
     }
@@ -87,7 +87,7 @@ impl Dockerd {
 impl Drop for Dockerd {
     fn drop(&mut self) {
         if let Some(pid) = Pid::from_raw(i32::try_from(self.daemon.id()).unwrap_or(0)) {
-            // By itself it ends what it has begun.
+            // SIGTERM lets it clean up.
             let _ = kill_process(pid, Signal::TERM);
         }
         drop(self.daemon.wait());

@@ -1,5 +1,4 @@
-//! How large images come to boards, over a home's one way out: that is narrow, and all boards share it.
-//! These take long, and only `tests/run bench` runs them.
+//! Large image pulls over a slow shared uplink. Only `tests/run bench` runs these long tests.
 
 use std::{
     fs::{self, File},
@@ -18,12 +17,12 @@ use crate::{
 };
 
 const MIB: f64 = 1_048_576.0;
-/// Where the registry is, beyond the way out.
+/// The registry's address, behind the uplink.
 pub(crate) const REGISTRY: &str = "10.67.0.200:5000";
-/// How much a home's way out carries.
+/// The uplink's bandwidth.
 const WAY_OUT: &str = "50mbit";
 
-/// Debian's registry on a computer beside the boards.
+/// Debian's registry on a computer beside the nodes.
 pub(crate) struct Registry {
     computer: Computer,
     server: Child,
@@ -37,7 +36,7 @@ impl Registry {
         let mut server = computer.command("docker-registry");
         server.arg("serve").arg(&config).stdout(Stdio::null()).stderr(Stdio::null());
         let server = server.spawn().expect("docker-registry is installed (tests/run installs it)");
-        // The boards may speak to it without TLS.
+        // Allow plain HTTP to the registry.
         for board in 1..=lab.boards {
             let path = lab.folder().join(board.to_string()).join("bramble.toml");
             let config = fs::read_to_string(&path).expect("the board has a configuration");
@@ -87,7 +86,7 @@ impl Registry {
         fs::remove_file(archive).expect("it was written");
     }
 
-    /// Makes the way from here to the boards as narrow as a home's.
+    /// Limits the bandwidth to the nodes.
     pub(crate) fn narrow(&self, rate: &str) {
         let mut tc = self.computer.command("tc");
         tc.args(["qdisc", "add", "dev", "eth0", "root", "tbf", "rate", rate]);
@@ -95,7 +94,7 @@ impl Registry {
         assert!(output.status.success(), "{}", both(&output));
     }
 
-    /// Bytes that went to the boards so far.
+    /// Bytes that went to the nodes so far.
     fn sent(&self) -> f64 {
         let mut ip = self.computer.command("ip");
         let output =

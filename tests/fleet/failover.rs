@@ -1,4 +1,4 @@
-//! A board is lost, and its tasks run elsewhere.
+//! A node is lost, and its tasks run elsewhere.
 
 use std::{
     process::Command,
@@ -9,7 +9,7 @@ use bramble_tests::figures;
 
 use crate::{lab::Lab, project::Project};
 
-/// Cuts the board that `choose` names and tells the worst recovery as the figure `what`.
+/// Disconnects the node that `choose` selects and reports the worst recovery time as `what`.
 fn replaces_what_ran_on(choose: impl Fn(u8, u8) -> bool, what: &str) {
     let lab = Lab::with_whoami(3);
     lab.docker(1, &["service", "create", "--quiet", "--name", "web", "--replicas", "6", "whoami"]);
@@ -105,7 +105,7 @@ fn power_cuts_do_not_use_up_restart_attempts() {
     }
 }
 
-/// A board that runs three tasks.
+/// A node that runs three tasks.
 fn busy_board() -> Lab {
     let lab = Lab::with_whoami(1);
     let create = ["service", "create", "--quiet", "--name", "web", "--replicas", "3"];

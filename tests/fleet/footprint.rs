@@ -1,4 +1,4 @@
-//! How much a board costs.
+//! A node's resource usage.
 
 use std::{fs, time::Duration};
 
@@ -24,7 +24,7 @@ pub(crate) fn memory(processes: &[u32], field: &str) -> f64 {
     processes.iter().map(of).sum()
 }
 
-/// What the keeper and the daemon of a board have in memory, in bytes.
+/// The resident memory of a node's supervisor and daemon, in bytes.
 pub(crate) fn resident(lab: &Lab, board: u8) -> f64 {
     memory(&lab.own_processes(board), "Rss:")
 }

@@ -1,4 +1,4 @@
-//! Boards become one cluster with nothing typed.
+//! Nodes form a cluster automatically.
 
 use std::time::Instant;
 
@@ -26,7 +26,7 @@ fn three_boards_become_one_cluster_with_nothing_typed() {
 fn five_boards_started_within_a_second_form_one_cluster_each_time() {
     let times = figures::length("BRAMBLE_FORMATIONS", 5);
     for time in 1..=times {
-        // `lab up` returns only when every board counts all five Ready.
+        // `lab up` returns only when every node counts all five Ready.
         drop(Lab::up(5));
         println!("cluster {time} of {times} was one");
     }

@@ -1,4 +1,4 @@
-//! A home whose cards are full: it is told before, and can still be put in order.
+//! A cluster warns before its disks fill up and can still be cleaned up afterwards.
 
 use crate::{
     disks::Disk,
@@ -55,7 +55,8 @@ fn boards_whose_disks_are_all_full_say_so_before_fail_over_and_take_removals() {
     };
     assert_eq!(others(daemons()), others(before), "no daemon has ended");
     disks.iter().for_each(Disk::clear);
-    // Leadership goes to who has room first; a change that meets this may be made and not answered.
+    // Leadership moves to the first node with free space, so a concurrent change may apply without
+    // a response.
     lab.wait("there is room again", || {
         let created = create();
         created.status.success() || both(&created).contains("already exists")

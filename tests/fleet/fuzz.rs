@@ -1,5 +1,5 @@
-//! Damaged requests to a real board: bodies, archives, and what is said on a connection that was taken out of
-//! HTTP. Each is answered, none ends the daemon, and none leaves a file open.
+//! Fuzzes a real node with mutated bodies, archives and hijacked streams. Each request must get a
+//! response without crashing the daemon or leaking a descriptor.
 
 use std::{
     collections::BTreeSet,
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use crate::{http::ask, lab::Lab, network_faults::with_busybox};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Sound requests: where to, the body, and what is asked next if it is taken.
+/// Valid seed requests: path, body and follow-up requests on success.
 const REQUESTS: &str = include_str!("fuzz/requests.json");
 const NUMBERS: &str =
     "[0, -1, 1, 65535, 65536, 2147483648, 4294967296, 9223372036854775807, -9223372036854775808,
@@ -47,7 +47,7 @@ const TEXTS: [&str; 18] = [
 struct Fuzzer {
     lab: Lab,
     random: Random,
-    /// What the board has taken for a fault of its own.
+    /// The internal server errors seen.
     blamed: BTreeSet<String>,
 }
 
@@ -84,7 +84,7 @@ fn no_damaged_body_archive_or_stream_harms_a_board() {
     fuzzer.lab.docker(1, &["run", "--rm", "busybox", "hostname"]);
 }
 
-/// Where archives go, and a sound one for each place.
+/// The upload endpoints, each with a valid archive.
 fn uploads(lab: &Lab) -> Vec<(&'static str, Vec<u8>)> {
     let make = "mkdir -p files/a && cd files && printf 'FROM scratch\\nCOPY . /\\n' > Dockerfile && ln -s .. a/up && \
                 ln Dockerfile a/$(printf %0120d 1) && tar -c -b 1 -f ../files.tar * && cat ../files.tar";
@@ -100,7 +100,7 @@ fn uploads(lab: &Lab) -> Vec<(&'static str, Vec<u8>)> {
     places.into_iter().map(|place| (place, files.clone())).chain([image]).collect()
 }
 
-/// The place of every value in a body.
+/// The JSON pointer of every value in a body.
 fn places(value: &Value, at: &str) -> Vec<String> {
     let below = |(key, value): (String, &Value)| places(value, &format!("{at}/{key}"));
     let fields =
@@ -115,7 +115,7 @@ fn places(value: &Value, at: &str) -> Vec<String> {
 }
 
 impl Fuzzer {
-    /// Sends a body with something odd in it; whether it was taken.
+    /// Sends a mutated body and returns whether it was accepted.
     fn post(&mut self, path: &str, mut body: Value, next: &[String]) -> bool {
         for _ in 0..self.random.between(1, 2) {
             let place = self.random.pick(&places(&body, ""));
@@ -126,7 +126,7 @@ impl Fuzzer {
         let mut send = |method: &str, to: &str, sent| {
             let answer = ask(&socket, method, to, sent, PATIENCE);
             let answer = answer.unwrap_or_else(|| panic!("{to}: no answer after {path} {body}"));
-            // Docker, too, has no other number for a program that cannot start.
+            // Docker also returns 500 when a process cannot start.
             if answer.status == 500 && !to.ends_with("/start") {
                 self.blamed.insert(format!("{to}: {}", answer.body));
             }
@@ -178,7 +178,7 @@ impl Fuzzer {
         }
     }
 
-    /// Sends an archive with a few other bytes. Its headers have the right sums, or nobody would read on.
+    /// Sends a mutated archive, with valid header checksums so that parsing continues.
     fn upload(&mut self, line: &str, mut archive: Vec<u8>) {
         let used: Vec<usize> = (0..archive.len()).filter(|at| archive[*at] != 0).collect();
         for _ in 0..self.random.between(1, 4) {
@@ -208,7 +208,7 @@ impl Fuzzer {
         }
     }
 
-    /// Says anything to a program, in each way that leads to one, and hangs up at any moment.
+    /// Sends random input over each kind of process stream and disconnects at random.
     fn converse(&mut self) {
         let exec = json!({
             "Cmd": ["busybox", "timeout", "-s", "KILL", "1", "cat"], "AttachStdin": true, "AttachStdout": true, "Tty": self.random.percent(50),
@@ -237,7 +237,7 @@ impl Fuzzer {
                 let count =
                     self.random.pick(&[usize::from(length) + 4, usize::from(length) + 4, 1, 3_000]);
                 bytes.extend((0..count).map(|_| self.random.draw().to_le_bytes()[0]));
-                // The board may have hung up.
+                // The node may have hung up.
                 drop(stream.write_all(&bytes));
             }
             drop(stream.shutdown(self.random.pick(&[

@@ -1,5 +1,5 @@
-//! A real Home Assistant shows boards and services, and steers them, with nothing configured there but the
-//! broker's address. `tests/run home-assistant` installs it.
+//! A real Home Assistant shows nodes and services, and steers them, with nothing configured there
+//! but the broker's address. `tests/run home-assistant` installs it.
 
 use std::{
     collections::BTreeMap,
@@ -17,10 +17,10 @@ use crate::{
     telemetry::{Broker, reporting},
 };
 
-/// What is known of each entity by its id: its state and its attributes.
+/// Each entity's state and attributes, by ID.
 type Entities = Arc<Mutex<BTreeMap<String, (String, Value)>>>;
 
-/// A Home Assistant on board 3's network, beside the broker.
+/// A Home Assistant on node 3's network, beside the broker.
 struct Home {
     process: Child,
     orders: ChildStdin,
@@ -80,7 +80,7 @@ impl Home {
         entities.get(entity).map(|(_, attributes)| attributes[name].clone()).unwrap_or_default()
     }
 
-    /// What a person does there by a finger.
+    /// Calls a service, as the user interface does.
     fn call(&mut self, domain: &str, service: &str, mut data: Value, entity: &str) {
         data["entity_id"] = entity.into();
         let order = json!({"domain": domain, "service": service, "data": data});
@@ -145,7 +145,7 @@ fn boards_and_services_are_seen_and_steered_in_home_assistant() {
     home.call("switch", "turn_on", json!({}), "switch.board1_takes_tasks");
     lab.wait("it takes tasks again", || home.shows("sensor.board1_state", "ready"));
 
-    // It says nothing at all, not even that its connections end. The broker is on board 3's network.
+    // A cut link does not even close connections. The broker is on node 3's network.
     let lost = lab.leader(3).filter(|leader| *leader != 3).unwrap_or(2);
     let name = format!("board{lost}");
     lab.cut(lost);

@@ -1,4 +1,4 @@
-//! A board's API, asked by its socket, for those who want to know what exactly it answers.
+//! A raw HTTP client for tests that check exact API responses.
 
 use std::{
     io::{BufRead, BufReader, ErrorKind, Read, Write},
@@ -9,17 +9,17 @@ use std::{
 
 use serde_json::Value;
 
-/// What a board answers.
+/// An API response.
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
-    /// It says that it may be out of date.
+    /// Whether it is marked as possibly stale.
     pub is_old: bool,
     /// Null if there is none.
     pub body: Value,
 }
 
-/// Asks; `None` if no whole answer comes, which leaves open whether anything was done.
+/// Sends a request; `None` if the response is incomplete and the outcome unknown.
 pub fn ask(
     socket: &Path,
     method: &str,
@@ -38,7 +38,7 @@ pub fn ask(
     );
     stream.write_all(request.as_bytes()).ok()?;
     let mut answer = Vec::new();
-    // Who refuses a request may leave its body unread.
+    // The server may reject a request without reading its body.
     if stream
         .read_to_end(&mut answer)
         .is_err_and(|error| error.kind() != ErrorKind::ConnectionReset)
@@ -52,7 +52,7 @@ pub fn ask(
 pub fn first_line(socket: &Path, path: &str, patience: Duration) -> Option<Value> {
     let mut stream = UnixStream::connect(socket).ok()?;
     stream.set_read_timeout(Some(patience)).ok()?;
-    // Which knows no chunks.
+    // HTTP/1.0 avoids chunked encoding.
     write!(stream, "GET {path} HTTP/1.0\r\nHost: board\r\n\r\n").ok()?;
     let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
     serde_json::from_str(&lines.find(|line| line.starts_with('{'))?).ok()

@@ -1,4 +1,4 @@
-//! What people do with a container that is there, from whichever board they ask.
+//! Operations on a running container, through any node.
 
 use std::{
     fs::{self, File},
@@ -10,7 +10,7 @@ use bramble_images::{FileContent, ImageBuilder};
 
 use crate::lab::{Lab, both};
 
-/// Two boards, and on the first a container `box` that has busybox and a volume.
+/// Two nodes, and on the first a container `box` that has busybox and a volume.
 fn lab_with_box() -> Lab {
     let lab = Lab::up(2);
     let archive = lab.folder().join("box.tar");

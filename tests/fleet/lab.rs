@@ -1,4 +1,4 @@
-//! A lab for one test, and the hands that work on it.
+//! A lab for one test, and helpers to control it.
 
 use std::{
     fs::File,
@@ -17,13 +17,13 @@ use crate::http::ask;
 
 /// How long anything may take before a test gives up on it, on a machine that has other work.
 const PATIENCE: Duration = Duration::from_secs(180);
-/// The pause between two looks at a condition, and a shorter one where a figure depends on it.
+/// The poll interval, and a shorter one for measurements.
 const PAUSE: Duration = Duration::from_millis(50);
 const GLANCE: Duration = Duration::from_millis(10);
 
 static COUNTER: AtomicU32 = AtomicU32::new(0);
 
-/// A cluster of virtual boards that is removed when the test ends.
+/// A cluster of virtual nodes that is removed when the test ends.
 pub struct Lab {
     folder: PathBuf,
     /// The network of the machine that it is connected to.
@@ -45,7 +45,7 @@ impl Lab {
         Self::new(boards, Some(machine.to_owned()), &[])
     }
 
-    /// Boards that know nothing of each other.
+    /// Nodes that know nothing of each other.
     pub fn by_hand(boards: u8) -> Self {
         Self::new(boards, None, &["--by-hand"])
     }
@@ -64,7 +64,7 @@ impl Lab {
         lab
     }
 
-    /// A lab with the `whoami` image on its first board, known to all.
+    /// A lab with the `whoami` image on its first node, known to all.
     pub fn with_whoami(boards: u8) -> Self {
         let lab = Self::up(boards);
         let archive = lab.folder.join("whoami.tar");
@@ -106,7 +106,7 @@ impl Lab {
         command.output().expect("bramble starts")
     }
 
-    /// Runs the real `docker` client against a board; the test fails if it does.
+    /// Runs the real `docker` client against a node; the test fails if it does.
     pub fn docker(&self, board: u8, arguments: &[&str]) -> String {
         let output = self.try_docker(board, arguments);
         assert!(output.status.success(), "docker {arguments:?}: {}", both(&output));
@@ -119,14 +119,14 @@ impl Lab {
         command.output().expect("the docker client is installed (tests/run installs it)")
     }
 
-    /// A command on a board's network.
+    /// A command on a node's network.
     pub fn on_board(&self, board: u8, program: &str) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net={}", self.network(board).display())).arg(program);
         command
     }
 
-    /// A board's network namespace.
+    /// A node's network namespace.
     pub fn network(&self, board: u8) -> PathBuf {
         self.folder.join("net").join(board.to_string())
     }
@@ -155,7 +155,7 @@ impl Lab {
         self.bramble(&["lab", "start", &board.to_string()]);
     }
 
-    /// Starts a board anew, with its settings as `change` makes them.
+    /// Restarts a node with modified settings.
     pub fn configure(&self, board: u8, change: impl FnOnce(String) -> String) {
         let file = self.folder.join(board.to_string()).join("bramble.toml");
         let text = std::fs::read_to_string(&file).expect("the board has a configuration");
@@ -164,7 +164,7 @@ impl Lab {
         self.start(board);
     }
 
-    /// Has a board without a key ask to be let into a cluster, as a card does.
+    /// Makes a node without a key request approval to join, as an appliance does.
     pub fn have_ask(&self, board: u8) {
         self.configure(board, |text| text.replace("[cluster]", "") + "\n[cluster]\nask = true\n");
     }
@@ -173,13 +173,13 @@ impl Lab {
         self.bramble(&["lab", "crash", &board.to_string()]);
     }
 
-    /// Asks a board's API; `None` if it does not answer with success and JSON.
+    /// Asks a node's API; `None` if it does not answer with success and JSON.
     pub fn get(&self, board: u8, path: &str) -> Option<Value> {
         let answer = ask(&self.socket(board), "GET", path, None, Duration::from_secs(5))?;
         (answer.status == 200).then_some(answer.body)
     }
 
-    /// The board that leads, as `board` sees it.
+    /// The leader, as `board` sees it.
     pub fn leader(&self, board: u8) -> Option<u8> {
         let nodes = self.get(board, "/nodes")?;
         let leader =
@@ -187,7 +187,7 @@ impl Lab {
         number_of(leader)
     }
 
-    /// On which boards the service's tasks run that should, one entry a task.
+    /// The node of each running task that is desired to run.
     pub fn running(&self, board: u8, service: &str) -> Vec<u8> {
         let filters = format!("/tasks?filters=%7B%22service%22%3A%7B%22{service}%22%3Atrue%7D%7D");
         let (Some(tasks), Some(nodes)) = (self.get(board, &filters), self.get(board, "/nodes"))
@@ -219,7 +219,7 @@ impl Lab {
         started.elapsed()
     }
 
-    /// Waits until every board counts every board Ready and there is a leader.
+    /// Waits until every node counts every node Ready and there is a leader.
     pub fn wait_until_whole(&self) {
         self.wait("all boards Ready", || {
             (1..=self.boards).all(|board| {
@@ -235,7 +235,7 @@ impl Lab {
         });
     }
 
-    /// The id of a board's first process, the keeper, as this test counts processes.
+    /// The PID of a node's supervisor, in the test's PID namespace.
     pub fn keeper(&self, board: u8) -> u32 {
         self.try_keeper(board).expect("the board has power")
     }
@@ -245,7 +245,7 @@ impl Lab {
         text.ok()?.trim().parse().ok()
     }
 
-    /// A board's daemon, if one runs.
+    /// A node's daemon, if one runs.
     pub fn daemon(&self, board: u8) -> Option<u32> {
         children(self.try_keeper(board)?).into_iter().find(|pid| {
             let arguments = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
@@ -253,18 +253,18 @@ impl Lab {
         })
     }
 
-    /// The keeper and the daemon of a board.
+    /// The supervisor and the daemon of a node.
     pub fn own_processes(&self, board: u8) -> Vec<u32> {
         std::iter::once(self.keeper(board)).chain(self.daemon(board)).collect()
     }
 
-    /// The first processes of a board's containers.
+    /// The first processes of a node's containers.
     pub fn container_processes(&self, board: u8) -> Vec<u32> {
         let own = self.own_processes(board);
         children(self.keeper(board)).into_iter().filter(|pid| !own.contains(pid)).collect()
     }
 
-    /// What the boards have printed: for whoever must find out why a test failed.
+    /// The nodes' logs, for failure messages.
     pub fn story(&self) -> String {
         let mut story = String::new();
         for board in 1..=self.boards {
@@ -277,7 +277,7 @@ impl Lab {
         story
     }
 
-    /// Where a board's API answers.
+    /// A node's API socket.
     pub fn socket(&self, board: u8) -> PathBuf {
         self.folder.join(board.to_string()).join("bramble.sock")
     }

@@ -1,6 +1,6 @@
-//! A lab's machine has neighbours: who reaches whom, and what is left there when the lab is gone.
+//! Connectivity between a lab, its host and the host's neighbours, and cleanup afterwards.
 //!
-//! The machine is a network namespace, so that nothing else changes it meanwhile.
+//! The host is a network namespace, so that nothing else changes it during the test.
 
 use std::{
     fs,
@@ -44,7 +44,7 @@ impl Machine {
             );
             machine
                 .must(name, &format!("ip address add {address}/24 dev eth0; ip link set eth0 up"));
-            // They know the way, as whoever wants to get in does.
+            // Give them a route through the host, as an attacker would have.
             machine.must(name, &format!("ip route add default via {address}0"));
         }
         machine
@@ -121,7 +121,7 @@ fn a_lab_is_open_to_its_machine_alone_reaches_out_and_leaves_nothing_behind() {
         machine.run(MACHINE, page).status.success()
     });
     for (name, address) in NEIGHBOURS {
-        // Who does not know the way to a board answers the machine.
+        // With NAT, a neighbour needs no route to the nodes.
         machine.must(name, "ip route add unreachable 10.67.0.0/16");
         assert!(is_out(&lab, address), "a board reaches {name}");
         machine.must(name, "ip route del unreachable 10.67.0.0/16");

@@ -1,4 +1,4 @@
-//! Real clusters: the firmware's binary, virtual boards, the real `docker` client.
+//! Real clusters: the firmware's binary, virtual nodes, the real `docker` client.
 //!
 //! Needs root, Linux with namespaces and cgroups, a `docker` client and the firmware's binary in
 //! `$BRAMBLE_BINARY`; `tests/run fleet` provides all of it. Each test has a lab of its own and

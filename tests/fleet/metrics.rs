@@ -1,4 +1,4 @@
-//! Metrics, judged by the dashboards that people have, and by Prometheus's own tool.
+//! Checks metrics against popular dashboards and `promtool`.
 
 use std::{
     env,
@@ -9,8 +9,8 @@ use std::{
 
 use crate::lab::{Lab, both};
 
-/// What the first page of "Node Exporter Full" asks for (rfmoz/grafana-dashboards, April 2026), and how it finds
-/// its boards.
+/// What the first page of "Node Exporter Full" asks for (rfmoz/grafana-dashboards, April 2026), and
+/// how it finds its nodes.
 const NODE_EXPORTER_FULL: &str = r#"
 node_uname_info{nodename="board1"}
 node_pressure_cpu_waiting_seconds_total
@@ -87,7 +87,7 @@ fn well_known_dashboards_find_all_that_they_ask_for() {
     assert_eq!(targets.as_array().map(Vec::len), Some(2), "{targets}");
 }
 
-/// Whether a line is a number of the metric that is wanted, and has all of its labels.
+/// Whether a line is a sample of the wanted metric with all of its labels.
 fn is_of(line: &str, wanted: &str) -> bool {
     let (name, labels) = wanted.split_once('{').unwrap_or((wanted, ""));
     let rest = line.strip_prefix(name).filter(|rest| rest.starts_with(['{', ' ']));
@@ -103,7 +103,7 @@ fn read(lab: &Lab, path: &str) -> String {
     String::from_utf8(answer.stdout).expect("it is text")
 }
 
-/// What `promtool` finds wrong. It does not like the names that node_exporter itself gives to memory.
+/// The findings of `promtool`, which also objects to node_exporter's own memory metric names.
 fn complaints(text: &str) -> String {
     let promtool = env::var_os("BRAMBLE_PROMTOOL");
     let promtool = promtool.expect("BRAMBLE_PROMTOOL: use `tests/run fleet`");

@@ -1,4 +1,4 @@
-//! What the network of containers costs. Ways are compared within one run, in turns.
+//! Container network overhead. The paths are measured alternately within one run.
 
 use std::{
     io::{Read, Write},
@@ -21,10 +21,10 @@ const PORT: u16 = 9000;
 /// Bytes that are sent at once: a socket takes them without waiting.
 const PIECE: usize = 60_000;
 
-/// From a client's network, by an address, to a server.
+/// A network path: client namespace, destination address and server.
 pub(crate) type Way<'a> = (PathBuf, SocketAddr, &'a TcpListener);
 
-/// The medians of a way, in microseconds.
+/// A path's median times, in microseconds.
 #[derive(Debug)]
 pub(crate) struct Cost {
     pub(crate) piece: f64,
@@ -37,13 +37,13 @@ pub(crate) fn server_beside(process: u32) -> TcpListener {
     let network = PathBuf::from(format!("/proc/{process}/ns/net"));
     let listening = on(&network, || TcpListener::bind(("0.0.0.0", PORT)));
     let server = listening.join().expect("a thread").expect("the port is free");
-    // Whatever this machine has: BBR waits between packets, and that is no time of the processor.
+    // Override the host's congestion control: BBR's pacing delays are not CPU time.
     socket2::SockRef::from(&server).set_tcp_congestion(b"reno").expect("every kernel has it");
     server
 }
 
-/// One thread is both ends, and the kernel does all of a way in it: so the time is the processor's. With two
-/// threads, where they happen to run counts for more than the way.
+/// One thread drives both ends and the kernel processes the whole path in it, so this measures CPU
+/// time. With two threads, scheduling would dominate.
 pub(crate) fn measure<const N: usize>(ways: [Way<'_>; N]) -> [Cost; N] {
     let connect = |(network, address, server): &Way<'_>| {
         enter(network);

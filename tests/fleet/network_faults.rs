@@ -1,5 +1,4 @@
-//! What people have reported of Docker's networks for years must not happen here; and an application of
-//! several parts, as people run them.
+//! Regression tests for long-standing Docker networking bugs, and a multi-tier application.
 
 use std::{
     collections::BTreeSet,
@@ -28,10 +27,10 @@ use crate::{
 /// The programs that the containers call by name.
 const PROGRAMS: &[&str] =
     &["awk", "cat", "chmod", "hostname", "httpd", "mkdir", "nslookup", "sh", "sleep", "wget"];
-/// A container that says its name, as long as it has one.
+/// A container that serves its host name.
 const WEB: &str = "hostname > /tmp/index.html; exec httpd -f -h /tmp";
 
-/// A lab whose boards know a `busybox` image.
+/// A lab whose nodes know a `busybox` image.
 pub(crate) fn with_busybox(boards: u8) -> Lab {
     load_busybox(Lab::up(boards))
 }
@@ -60,7 +59,7 @@ fn create(lab: &Lab, name: &str, options: &[&str], line: &str) {
     lab.docker(1, &[&service[..], options, &["busybox", "sh", "-c", line]].concat());
 }
 
-/// Boards with four tasks that are reached at port 8080, and on each board a container that asks.
+/// A lab with four tasks on port 8080 and a client container on each node.
 fn with_web() -> Lab {
     let lab = with_busybox(boards());
     // Large, since tasks are told apart by their addresses: among 254 a new one gets an old one's now and then.
@@ -73,7 +72,7 @@ fn with_web() -> Lab {
     lab
 }
 
-/// The process of a board's container that asks.
+/// The PID of a node's client container.
 fn asker(lab: &Lab, board: u8) -> Option<u32> {
     lab.container_processes(board).into_iter().find(|pid| {
         let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline"));
@@ -81,7 +80,7 @@ fn asker(lab: &Lab, board: u8) -> Option<u32> {
     })
 }
 
-/// A command on the network of a board's container that asks.
+/// A command in the network namespace of a node's client container.
 fn in_asker(lab: &Lab, board: u8) -> Command {
     let process = asker(lab, board).expect("the container runs");
     let mut command = Command::new("nsenter");
@@ -93,7 +92,7 @@ fn network_of_asker(lab: &Lab, board: u8) -> PathBuf {
     format!("/proc/{}/ns/net", asker(lab, board).expect("the container runs")).into()
 }
 
-/// What a container's resolver says that a name means.
+/// Resolves a name with a container's resolver.
 fn look_up(name: &str) -> io::Result<BTreeSet<Ipv4Addr>> {
     let mut question = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
@@ -118,7 +117,7 @@ fn addresses(lab: &Lab, board: u8, name: &'static str) -> BTreeSet<Ipv4Addr> {
     asked.join().expect("it was asked").unwrap_or_default()
 }
 
-/// Whether every board names the same four tasks, and each answers there.
+/// Whether every node names the same four tasks, and each answers there.
 fn all_are_known_and_answer(lab: &Lab) -> bool {
     are_known_and_answer(lab, &(1..=lab.boards).collect::<Vec<_>>())
 }
@@ -136,10 +135,10 @@ fn are_known_and_answer(lab: &Lab, boards: &[u8]) -> bool {
         })
 }
 
-/// A container on each board that looks the others up, ten times a second.
+/// A container on each node that looks the others up, ten times a second.
 struct LookUps {
     asking: Vec<Asker<io::Result<[BTreeSet<Ipv4Addr>; 2]>>>,
-    /// On which boards, from when to when, which addresses were nobody's.
+    /// Addresses that must not resolve, with the nodes and the time range.
     gone: Vec<(Vec<u8>, [Instant; 2], BTreeSet<Ipv4Addr>)>,
 }
 
@@ -151,7 +150,7 @@ impl LookUps {
         Self { asking: (1..=lab.boards).map(begin).collect(), gone: Vec::new() }
     }
 
-    /// For a moment, none of these boards may name a task that was there `before` and is no more.
+    /// For a moment, none of these nodes may name a task that was there `before` and is no more.
     fn watch(&mut self, lab: &Lab, boards: Vec<u8>, before: &BTreeSet<Ipv4Addr>) {
         let (gone, from) = (before - &addresses(lab, boards[0], "tasks.web"), Instant::now());
         sleep(Duration::from_millis(400));
@@ -179,7 +178,7 @@ impl LookUps {
     }
 }
 
-/// moby/moby#53141: names were denied for hours after a cable had been out for half a minute.
+/// moby/moby#53141: lookups failed for hours after a 30-second link outage.
 #[test]
 fn no_name_is_denied_while_and_after_a_cable_is_out() {
     let lab = with_web();
@@ -197,7 +196,7 @@ fn no_name_is_denied_while_and_after_a_cable_is_out() {
             are_known_and_answer(&lab, &others)
         });
         look_ups.watch(&lab, others, &before);
-        // Now and then for longer than any connection between boards waits.
+        // Occasionally outlast every connection timeout between nodes.
         sleep(Duration::from_secs(if flap % 10 == 9 { 10 } else { 0 }));
         lab.heal(board);
         lab.wait_until_whole();
@@ -246,13 +245,13 @@ fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
     }
 }
 
-/// moby/moby#51672: some of what containers of different boards sent to each other was lost.
+/// moby/moby#51672: some of what containers of different nodes sent to each other was lost.
 #[test]
 fn no_packet_between_containers_of_two_boards_is_lost_or_too_large() {
     let lab = with_web();
     for board in 1..=3 {
         for ip in addresses(&lab, board, "tasks.web").iter().map(Ipv4Addr::to_string) {
-            // With their headers they are as large as the tunnel takes, and may not be cut.
+            // The packets fill the tunnel's MTU exactly and must not be fragmented.
             let send = ["-q", "-c", "100", "-i", "0.002", "-W", "5", "-M", "do", "-s", "1422", &ip];
             let output = in_asker(&lab, board).arg("ping").args(send).output();
             let said = both(&output.expect("nsenter starts"));
@@ -302,7 +301,7 @@ fn where_the_home_carries_smaller_packets_containers_send_what_fits() {
     }
 }
 
-/// A home's router may give a board another address at any time.
+/// A DHCP server may change a node's address at any time.
 #[test]
 fn a_board_with_a_new_address_is_reached_again_and_restarts_nothing() {
     let lab = with_web();
@@ -334,7 +333,7 @@ fn a_board_with_a_new_address_is_reached_again_and_restarts_nothing() {
     assert_eq!(containers(), before);
 }
 
-/// A page that asks what is behind it, whom it finds by the resolver of `/etc/resolv.conf`.
+/// A page that queries its backend, resolved through `/etc/resolv.conf`.
 const PAGE: &str = r#"mkdir -p /tmp/cgi-bin; cat > /tmp/cgi-bin/page <<'END'
 #!/bin/sh
 server=$(awk '/^nameserver/ { print $2; exit }' /etc/resolv.conf)

@@ -1,4 +1,4 @@
-//! Containers of different boards reach each other by name, and a published port answers everywhere.
+//! Containers of different nodes reach each other by name, and a published port answers everywhere.
 
 use std::{
     collections::BTreeSet,
@@ -20,20 +20,20 @@ use crate::{
     lab::{Lab, both},
 };
 
-/// Between two requests of somebody who measures.
+/// The interval between requests during a measurement.
 pub(crate) const PACE: Duration = Duration::from_millis(10);
 
-/// How many boards the tests of the network have.
+/// How many nodes the tests of the network have.
 pub(crate) fn boards() -> u8 {
     figures::length("BRAMBLE_NETWORK_BOARDS", 3)
 }
 
-/// A board's port 8080.
+/// A node's port 8080.
 pub(crate) fn port(board: u8) -> SocketAddr {
     ([10, 67, 0, board], 8080).into()
 }
 
-/// Boards, a network, and five tasks on it that are reached at port 8080.
+/// Nodes, a network, and five tasks on it that are reached at port 8080.
 fn with_web() -> Lab {
     let lab = Lab::with_whoami(boards());
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
@@ -45,7 +45,7 @@ fn with_web() -> Lab {
     lab
 }
 
-/// The tasks that answer so many requests to a board's port, asked from another.
+/// The tasks that answer so many requests to a node's port, asked from another.
 fn answering_to(requests: usize, lab: &Lab, from: u8, board: u8) -> BTreeSet<String> {
     let asking = on(&lab.network(from), move || {
         let answers = (0..requests).map_while(|_| fetch(port(board), Duration::from_secs(2)).ok());
@@ -58,8 +58,8 @@ fn answering(lab: &Lab, from: u8, board: u8) -> BTreeSet<String> {
     answering_to(60, lab, from, board)
 }
 
-/// Runs a program on the network of a container of a board, or of another board if it has none: on a busy
-/// machine the tasks of one that restarts may have gone elsewhere.
+/// Runs a program on the network of a container of a node, or of another node if it has none: on a
+/// busy machine the tasks of one that restarts may have gone elsewhere.
 fn in_container(lab: &Lab, board: u8, arguments: &[&str]) -> String {
     let boards = [board].into_iter().chain(1..=lab.boards);
     let process = boards.flat_map(|board| lab.container_processes(board)).next();
@@ -78,7 +78,7 @@ fn a_published_port_answers_on_every_board_from_all_tasks_in_turn() {
             (0..12).all(|_| answering_to(5, &lab, from, board).len() == 5)
         });
     }
-    // A board that runs none of them answers too.
+    // A node that runs none of them answers too.
     lab.docker(
         1,
         &["service", "update", "--quiet", "--constraint-add", "node.hostname==board2", "web"],
@@ -209,7 +209,7 @@ fn a_service_that_is_gone_leaves_nothing_of_its_network_whenever_a_daemon_is_kil
         all
     };
     lab.wait("the mesh is there", || (1..=2).all(|board| look(board).contains("chain members")));
-    // Each has heard of the other.
+    // Wait until both nodes know each other.
     lab.wait("it is whole", || (1..=2).all(|board| look(board).contains("fwmark")));
     sleep(Duration::from_secs(1));
     let before = [look(1), look(2)];

@@ -1,10 +1,10 @@
-//! Who has no Linux at hand gets in by the page, and nobody who only holds connections keeps others out.
+//! Dashboard access without a Linux client, and resistance to connection exhaustion.
 
 use std::{io::Write, os::unix::net::UnixStream, process::Output};
 
 use crate::lab::{Lab, both};
 
-/// Asks a board's page from another board's network, as a browser does.
+/// Requests a node's dashboard from another node's network.
 fn ask(lab: &Lab, board: u8, path: &str, more: &[&str]) -> Output {
     let mut curl = lab.on_board(2, "curl");
     curl.args([
@@ -62,7 +62,7 @@ fn open_connections_keep_nobody_out() {
     let _idle: Vec<_> = (0..256)
         .map(|_| {
             let mut stream = connect();
-            // It may have given way to the next ones already.
+            // It may already have been evicted.
             let _ = stream.write_all(b"GET /events HTTP/1.1\r\nHost: board\r\n\r\n");
             stream
         })

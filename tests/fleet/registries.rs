@@ -1,4 +1,4 @@
-//! Images from a registry, Debian's own, beside the boards.
+//! Images from a registry, Debian's own, beside the nodes.
 
 use std::{
     fs::{self, File},
@@ -13,11 +13,10 @@ use crate::{
     project::Project,
 };
 
-/// Who may use the registry, `me` by the password `secret`, as its file has it.
+/// The htpasswd entry for user `me` with password `secret`.
 const USERS: &str = "me:$2y$05$bramblebramblebrambleOydK3OTYkCRItGyMvoTK21eltV1cjzxy\n";
 
-/// A registry at port 5001 of every board's own 127.0.0.1, as one that each of them can reach: they
-/// share a folder, and each writes down what its board asked for.
+/// A registry on each node's 127.0.0.1:5001. The instances share storage and log separately.
 struct Registry {
     folder: PathBuf,
     servers: Vec<Child>,
@@ -58,7 +57,7 @@ impl Registry {
         });
     }
 
-    /// The blobs that were given to boards, each time.
+    /// The blobs served, one entry per request.
     fn blobs_given(&self) -> Vec<String> {
         let boards = 1..=u8::try_from(self.servers.len()).expect("few boards");
         let logs = boards.map(|board| fs::read_to_string(log(&self.folder, board)));
@@ -93,7 +92,7 @@ fn an_image_is_pulled_and_a_service_brings_it_to_all_boards_by_one_copy() {
     registry.fill(&lab, "127.0.0.1:5001/whoami:1");
     let private = lab.try_docker(1, &["pull", "localhost:5001/whoami:1"]);
     assert!(both(&private).contains("may require 'docker login'"), "{}", both(&private));
-    // The client keeps who logged in, and the boards are told with the service.
+    // The client stores the credentials and sends them with the service.
     let client = registry.folder.join("client");
     let known = ["--config", client.to_str().expect("a path")];
     let as_me = |board, more: &[&str]| lab.try_docker(board, &[&known, more].concat());
@@ -109,7 +108,7 @@ fn an_image_is_pulled_and_a_service_brings_it_to_all_boards_by_one_copy() {
     blobs.sort_unstable();
     let count = blobs.len();
     blobs.dedup();
-    // The configuration is looked at once more, for what the image is for.
+    // The configuration is fetched once more to check the platform.
     assert!(count <= blobs.len() + 1 && blobs.len() == 2, "{count} requests for {blobs:?}");
 
     let pulled = both(&as_me(3, &["pull", "localhost:5001/whoami:1"]));
@@ -119,7 +118,7 @@ fn an_image_is_pulled_and_a_service_brings_it_to_all_boards_by_one_copy() {
     let told = both(&missing);
     assert!(!missing.status.success() && told.contains("manifest unknown"), "{told}");
 
-    // Whichever board is asked, it goes from all.
+    // Removal through any node applies to all.
     let held = |board| {
         let own = lab.get(board, &format!("/images/json?node=board{board}")).expect("its images");
         own.as_array().expect("a list").len()

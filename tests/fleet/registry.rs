@@ -1,4 +1,4 @@
-//! Images go in and out of the cluster's own registry, by whichever board.
+//! Images go in and out of the cluster's own registry, by whichever node.
 
 use std::{fs, process::Command};
 
@@ -7,7 +7,7 @@ use crate::{
     lab::{Lab, both},
 };
 
-/// `skopeo` on a computer beside the lab, which knows a board by what an access's folder says.
+/// Runs `skopeo` on the client computer with the named credentials.
 fn skopeo(computer: &Computer, access: &str, arguments: &[&str]) -> Result<String, String> {
     let certificates = computer.bundle(access).join("registry");
     let mut command: Command = computer.command("skopeo");
@@ -23,14 +23,14 @@ fn skopeo(computer: &Computer, access: &str, arguments: &[&str]) -> Result<Strin
     if output.status.success() { Ok(said) } else { Err(said) }
 }
 
-/// Three boards, and a computer that may push, one that may only pull, and one that may nothing.
+/// Three nodes, and clients with push, pull-only and no access.
 #[test]
 fn what_is_pushed_to_one_board_runs_on_all_and_comes_out_of_each() {
     let lab = Lab::with_whoami(3);
     lab.docker(1, &["tag", "whoami", "localhost:5000/team/web:1"]);
     let pushed = lab.docker(1, &["push", "localhost:5000/team/web:1"]);
     assert!(pushed.contains("1: digest: sha256:"), "{pushed}");
-    // Every board says the same, by its own name, too.
+    // Every node serves the same image, also under its own host name.
     let listed =
         lab.docker(2, &["image", "ls", "--quiet", "--no-trunc", "localhost:5000/team/web"]);
     assert!(pushed.contains(listed.trim()), "{listed} {pushed}");
@@ -65,7 +65,7 @@ fn what_is_pushed_to_one_board_runs_on_all_and_comes_out_of_each() {
     skopeo(&computer, "laptop", &["delete", copy]).expect("it may delete");
     assert!(skopeo(&computer, "laptop", &["inspect", copy]).is_err());
 
-    // The token of an access is a password; without one there is no way in, by TLS or not.
+    // The bearer token is the password. Anonymous access fails with and without TLS.
     let status = |board: &str, more: &[&str]| {
         let mut curl = computer.command("curl");
         curl.args(["--silent", "--insecure", "--max-time", "5", "--write-out", "%{http_code}"]);

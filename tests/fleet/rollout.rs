@@ -42,7 +42,7 @@ fn fifty_replicas_run_on_one_board_and_are_updated_one_by_one() {
     let updates = ["--update-parallelism=1", "--update-delay=0s", "--update-monitor=0s"];
     let asked = Instant::now();
     lab.docker(1, &[&create[..], &updates[..], &["whoami"]].concat());
-    // The list of tasks, a hundred times a second, would take a tenth of the processors.
+    // The list of tasks, a hundred times a second, would take a tenth of the CPUs.
     let counted = || lab.get(1, "/services?status=true").unwrap_or_default();
     lab.wait("fifty tasks run", || counted()[0]["ServiceStatus"]["RunningTasks"] == 50);
     let what = "start-50";

@@ -1,4 +1,4 @@
-//! What others' tests say of a board: those of aiodocker, and what Testcontainers does.
+//! Runs aiodocker's test suite and Testcontainers scenarios against a node.
 
 use std::{env, fs, path::PathBuf, process::Command};
 
@@ -20,7 +20,7 @@ fn dockers_sdks_for_python_find_what_they_expect() {
     copy(packages.join("tests"));
     fs::rename(folder.join("conftest.py"), folder.join("theirs.py")).expect("it is there");
     copy(concat!(env!("CARGO_MANIFEST_DIR"), "/sdks").into());
-    // On the board's network, whose 127.0.0.1 has the ports.
+    // On the node's network, whose 127.0.0.1 has the ports.
     let mut python = lab.on_board(1, "python3");
     python.args(["-m", "pytest", "-q", "--tb=short", "--durations=5", "-p", "no:cacheprovider"]);
     python.args(["-o", "asyncio_mode=auto", "--rootdir", ".", "tests"]).current_dir(lab.folder());

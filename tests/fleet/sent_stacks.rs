@@ -1,4 +1,4 @@
-//! A dashboard is given a Compose file and what lies beside it: it asks for the plan, and has it carried out.
+//! Plans and deploys a Compose project through the API, as the dashboard does.
 
 use std::process::Command;
 
@@ -18,7 +18,7 @@ const BEGIN: &str = "IyEvYmluL3NoCmNhdCAvZXRjL3NpdGUuY29uZjsgZXhlYyBzbGVlcCA5OTk
 /// `listen here`
 const SITE: &str = "bGlzdGVuIGhlcmUK";
 
-/// What the second board answers to a body of JSON.
+/// Posts JSON to the second node.
 fn post(lab: &Lab, path: &str, body: &Value) -> Value {
     let mut curl = Command::new("curl");
     curl.args(["--silent", "--header", "Content-Type: application/json", "--data-binary"]);

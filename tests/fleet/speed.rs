@@ -1,5 +1,5 @@
-//! What people wait for who call `docker`, and what those cost who listen for long. These take long, and only
-//! `tests/run bench` runs them.
+//! Docker CLI latency and the cost of long-lived streams. Only `tests/run bench` runs these long
+//! tests.
 
 mod backups;
 mod containers;
@@ -63,7 +63,7 @@ fn programs_run_in_half_of_the_time_that_dockerd_takes() {
     let once = [&run[..], &["--rm", "busybox", "busybox", "true"]].concat();
     for (what, arguments) in [("exec", &exec[..]), ("run", &once[..])] {
         let mut times = [Vec::new(), Vec::new()];
-        // By turns, so that what else the machine does is the same for both.
+        // Alternate, so that background load affects both equally.
         for _ in 0..figures::rounds(50) {
             for (host, times) in hosts.iter().zip(&mut times) {
                 times.push(timed(host, arguments));
@@ -89,7 +89,7 @@ fn two_hundred_services_are_listed_within_milliseconds() {
     let lab = Lab::with_whoami(3);
     let mut stack = "services:\n".to_owned();
     for number in 0..SERVICES {
-        // They wait for a board that does not come: what is listed is the same.
+        // The tasks stay pending, which does not change the listing.
         let deploy = "{replicas: 5, placement: {constraints: [node.hostname == elsewhere]}}";
         let service = format!("  web{number}: {{image: whoami, deploy: {deploy}}}\n");
         stack.write_str(&service).expect("there is memory");
@@ -145,13 +145,13 @@ fn two_hundred_who_follow_logs_cost_little_memory() {
             heard.extend_from_slice(&buffer[..length]);
         }
     }
-    // Some do not read on.
+    // Some clients stop reading.
     std::thread::sleep(Duration::from_secs(10));
     let more = (resident(&lab, 1) - before) / MIB;
     figures::tell("memory-log-followers", more, "MiB");
 }
 
-/// The hundredths of a second that a process has worked so far.
+/// A process's CPU time in hundredths of a second.
 fn ticks(process: u32) -> f64 {
     let text = fs::read_to_string(format!("/proc/{process}/stat")).expect("the process lives");
     text.split(' ').skip(13).take(2).map(|it| it.parse::<f64>().expect("a number")).sum()

@@ -41,7 +41,7 @@ configs: {site: {file: ./site.conf, template_driver: golang}}
 const FIRST: &str = "correct horse battery staple";
 const SECOND: &str = "Tr0ub4dor&3 and his brother";
 
-/// The root directories of the containers of the boards.
+/// The root directories of the containers of the nodes.
 fn roots(lab: &Lab) -> Vec<PathBuf> {
     let processes = (1..=lab.boards).flat_map(|board| lab.container_processes(board));
     processes.map(|process| PathBuf::from(format!("/proc/{process}/root"))).collect()
@@ -51,7 +51,7 @@ fn read(root: &Path, path: &str) -> String {
     fs::read_to_string(root.join(path)).unwrap_or_default()
 }
 
-/// The files below a folder that have a text in them.
+/// The files below a directory that have a text in them.
 fn with_text(folder: &Path, text: &str) -> String {
     let mut grep = Command::new("grep");
     let output = grep.args(["-rlF", "--", text]).arg(folder).output().expect("grep starts");
@@ -70,7 +70,7 @@ fn is_told_a_process(text: &str) -> bool {
     files.any(has_text)
 }
 
-/// What a container hears at the engine's socket.
+/// Pings the API socket mounted in a container.
 fn ping(root: &Path) -> Option<String> {
     let mut stream = UnixStream::connect(root.join("var/run/docker.sock")).ok()?;
     write!(stream, "GET /_ping HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").ok()?;
@@ -184,7 +184,7 @@ fn a_service_that_reloads_gets_a_new_secret_by_a_signal_and_runs_on() {
     let containers = roots(&lab);
     secret("update", SECOND);
     has_read(&[FIRST, SECOND]);
-    // A daemon that begins anew tells nobody twice.
+    // A restarted daemon does not send the signal again.
     lab.crash(1);
     lab.wait_until_whole();
     secret("update", "short");

@@ -1,4 +1,4 @@
-//! What the cluster signs and locks with: `docker swarm ca`, `unlock-key` and `unlock`.
+//! CA rotation and autolock: `docker swarm ca`, `unlock-key` and `unlock`.
 
 use std::{
     io::Write,
@@ -23,7 +23,7 @@ pub(crate) fn unlock(lab: &Lab, board: u8, key: &str) -> Output {
     docker.wait_with_output().expect("it ends")
 }
 
-/// The line with a word in what `docker info` says of a board's swarm.
+/// A node's swarm state from `docker info`.
 fn state(lab: &Lab, board: u8) -> String {
     lab.docker(board, &["info", "--format", "{{.Swarm.LocalNodeState}}"]).trim().to_owned()
 }
@@ -36,7 +36,7 @@ fn the_certificate_authority_is_replaced_while_everything_runs() {
     let tasks = lab.docker(1, &["service", "ps", "--quiet", "web"]);
     let before = lab.docker(2, &["swarm", "ca"]);
     assert!(before.starts_with("-----BEGIN CERTIFICATE-----"), "{before}");
-    // One is away, and hears of it late.
+    // One node is offline when the rotation starts.
     let away = (1..=3).find(|board| lab.leader(1) != Some(*board)).expect("two follow");
     lab.kill(away);
     let asked = away % 3 + 1;
@@ -44,7 +44,7 @@ fn the_certificate_authority_is_replaced_while_everything_runs() {
     lab.docker(asked, &["swarm", "ca", "--rotate", "--detach"]);
     let after = lab.docker(asked, &["swarm", "ca"]);
     assert_ne!(after, before);
-    // Who signs may die in the middle of it.
+    // The leader crashes during the rotation.
     let leader = lab.leader(asked).expect("there is one");
     lab.crash(leader);
     lab.start(away);
@@ -77,7 +77,7 @@ fn a_locked_manager_waits_for_its_key_and_its_containers_go_on() {
     lab.wait("and the board leads again", || lab.leader(1) == Some(1));
     let rotated = lab.docker(1, &["swarm", "unlock-key", "--rotate", "--quiet"]);
     assert_ne!(rotated.trim(), key);
-    // Whoever reads it throws the former one away.
+    // A user who gets the new key discards the previous one.
     assert_ne!(std::fs::read(&lock).expect("a lock"), first, "the new key counts at once");
     let containers = lab.container_processes(1);
     assert_eq!(containers.len(), 1);

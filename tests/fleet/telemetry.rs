@@ -1,4 +1,4 @@
-//! Boards report to a real broker, which comes and goes. Needs mosquitto and its clients.
+//! Nodes report to a real broker, which comes and goes. Needs mosquitto and its clients.
 
 use std::{
     fs,
@@ -12,7 +12,7 @@ use crate::{
     project::Project,
 };
 
-/// A mosquitto on board 3's network, where the boards reach it by a real address.
+/// A mosquitto on node 3's network, where the nodes reach it by a real address.
 pub struct Broker {
     process: Child,
 }
@@ -63,7 +63,7 @@ impl Listener {
         Self { process, lines }
     }
 
-    /// The last line that is as it should be.
+    /// The last matching line.
     fn find(&self, holds: impl Fn(&str) -> bool) -> String {
         let lines = self.lines.lock().expect("no panic");
         lines.iter().rfind(|line| holds(line)).expect("such a line").clone()
@@ -81,7 +81,7 @@ impl Drop for Listener {
     }
 }
 
-/// Three boards that report to [`Broker`], and may be commanded there.
+/// Three nodes that report to [`Broker`], and may be commanded there.
 pub fn reporting() -> Lab {
     let lab = Lab::with_whoami(3);
     for board in 1..=3_u8 {
@@ -126,7 +126,7 @@ fn boards_report_to_a_broker_that_comes_and_goes() {
     let id = services[0]["ID"].as_str().expect("an id").to_owned();
     let state = listener.find(|line| line.contains(&id) && line.contains("/state"));
     let replicas = state.split_once("/state").expect("a topic").0.to_owned() + "/set/replicas";
-    // The broker keeps the first, and tells it to the next leader: that is no command any more.
+    // The broker replays the retained message to the next leader, which must ignore it.
     said(&lab, &replicas, "3", &["--retain"]);
     said(&lab, &replicas, "two", &[]);
     said(&lab, &replicas, "2", &[]);
@@ -147,7 +147,7 @@ fn boards_report_to_a_broker_that_comes_and_goes() {
     let told = lab.get(3, "/services/told").expect("it is there");
     assert_eq!(told["Spec"]["Mode"]["Replicated"]["Replicas"], 2);
 
-    // A broker that forgot everything hears all of it again.
+    // Everything is republished to a broker that lost its state.
     drop(listener);
     drop(broker);
     let broker = Broker::start(&lab);

@@ -1,4 +1,4 @@
-//! Programs that people run beside a swarm are answered as Docker answers them: `tests/tools`.
+//! Third-party Swarm tools get the same responses as from Docker: `tests/tools`.
 
 use std::{fs, path::Path, process::Command};
 
@@ -7,7 +7,7 @@ use crate::{lab::both, network_faults::with_busybox};
 #[test]
 fn traefik_the_visualizer_and_portainer_find_every_field_that_docker_gives_them() {
     let (lab, folder) = (with_busybox(1), Path::new(env!("CARGO_MANIFEST_DIR")).join("tools"));
-    // An image that says when it was made.
+    // An image with a creation time.
     lab.docker(1, &["create", "--name", "made", "busybox"]);
     lab.docker(1, &["commit", "made", "busybox"]);
     lab.docker(1, &["rm", "made"]);

@@ -21,11 +21,11 @@ use std::{
 
 use crate::lab::{Lab, both};
 
-/// How long a command that only looks may take to show what is expected.
+/// The timeout for a read-only command to print the expected output.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks.
+/// Poll interval.
 const LOOK_AGAIN: Duration = Duration::from_millis(300);
-/// Words by which a command that only looks is known.
+/// Substrings that identify a read-only command.
 const LOOKS: [&str; 9] =
     [" ls", " ps", " info", " inspect", " logs", "curl ", " images", " services", " get "];
 
@@ -116,7 +116,8 @@ fn steps(text: &str) -> Vec<Step> {
     steps
 }
 
-/// Runs a command until it prints what it should, if it only looks. `known` is what stands for what.
+/// Runs a step, retrying a read-only command until its output matches. `known` maps transcript
+/// values to actual ones.
 fn play(
     lab: &Lab,
     folder: &Path,
@@ -145,7 +146,7 @@ fn play(
     }
 }
 
-/// What stands for what, if the lines say the same. Lists have no order.
+/// Returns the substitutions if the output matches. List order is ignored.
 fn compare(expected: &[String], printed: &str) -> Option<BTreeMap<String, String>> {
     let printed = printed.lines().filter(|line| !line.trim().is_empty());
     let mut printed: Vec<Vec<String>> = printed.map(words).collect();
@@ -164,7 +165,7 @@ fn compare(expected: &[String], printed: &str) -> Option<BTreeMap<String, String
     (!is_whole || printed.is_empty()).then_some(known)
 }
 
-/// The words of a line; a time that passed is one.
+/// Splits a line into words, treating an elapsed time as one.
 fn words(line: &str) -> Vec<String> {
     let mut words: Vec<String> = Vec::new();
     let units = ["second", "minute", "hour", "day", "week"];
@@ -191,7 +192,7 @@ fn bare(word: &str) -> &str {
     word.trim_matches(['(', ')', ',', '.', '*'])
 }
 
-/// What a word is, if another of its kind may stand there; else the word.
+/// The placeholder for a variable word, or else the word itself.
 fn kind(word: &str) -> &str {
     let bare = bare(word);
     let is_id = |bare: &str| {

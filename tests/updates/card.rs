@@ -25,7 +25,7 @@ const MIB: u64 = 1 << 20;
 const BOOT: (u64, u64) = (4 * MIB, 64 * MIB);
 pub(crate) const SLOTS: [u64; 2] = [68 * MIB, 72 * MIB];
 
-/// A folder with a card, keys, and update files.
+/// A directory with a card, keys, and update files.
 pub(crate) struct Bench {
     folder: TempDir,
     keys: KeyPair,
@@ -66,7 +66,7 @@ impl Bench {
         self.update_with(version, |_| {})
     }
 
-    /// An update whose header is not as it should be, signed all the same.
+    /// A validly signed update with a modified header.
     pub(crate) fn update_with(&self, version: u64, change: impl FnOnce(&mut Header)) -> Vec<u8> {
         let slot = slot_image(version);
         let mut body = GzEncoder::new(Vec::new(), flate2::Compression::fast());
@@ -98,7 +98,7 @@ fn sign(keys: &KeyPair, bytes: &[u8]) -> io::Result<String> {
     signed.map(|signature| signature.into_string()).map_err(io::Error::other)
 }
 
-/// What runs: version 1 from a slot.
+/// A running OS with this slot and version.
 pub(crate) fn running(slot: Slot, version: u64) -> RunningSystem {
     RunningSystem {
         slot: Some(slot),
@@ -108,7 +108,7 @@ pub(crate) fn running(slot: Slot, version: u64) -> RunningSystem {
     }
 }
 
-/// What the kernel of a version holds.
+/// The content of a version's fake kernel.
 pub(crate) fn kernel(version: u64) -> Vec<u8> {
     (0..2 * MIB / 8).flat_map(|at| (at * 31 + version).to_le_bytes()).collect()
 }

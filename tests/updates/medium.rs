@@ -10,7 +10,7 @@ use std::{
 
 use bramble_host::update::Medium;
 
-/// What becomes of writes that nobody waited for when the power fails.
+/// The fate of unflushed writes in a power cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Loss {
     /// All are lost.
@@ -38,7 +38,7 @@ impl Power {
         Self(Arc::new(Mutex::new(State { left: None, writes: 0, loss: Loss::All })))
     }
 
-    /// It fails instead of the write after so many.
+    /// Power fails after `writes` writes.
     pub(crate) fn failing_after(writes: usize, loss: Loss) -> Self {
         Self(Arc::new(Mutex::new(State { left: Some(writes), writes: 0, loss })))
     }
@@ -49,7 +49,7 @@ impl Power {
     }
 }
 
-/// An image whose writes are held back until they are waited for.
+/// An image that buffers writes until they are flushed.
 pub(crate) struct Disk {
     file: File,
     bytes: u64,

@@ -1,4 +1,4 @@
-//! What every way to try a slot must do, run on each of them.
+//! A shared suite for all trial boot backends.
 
 use std::{fs, io, path::PathBuf};
 
@@ -17,7 +17,7 @@ use crate::{
     medium::{Disk, Power},
 };
 
-/// The ways.
+/// The trial boot backends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
     Kernel,
@@ -151,7 +151,7 @@ fn a_trial_that_is_not_kept_ends_with_any_reset() {
     }
 }
 
-/// A kernel that panics or hangs before process 1 runs.
+/// A kernel that panics or hangs before PID 1 runs.
 #[test]
 fn a_slot_that_never_reaches_process_1_is_left() {
     let bench = Bench::new();
@@ -166,8 +166,8 @@ fn a_slot_that_never_reaches_process_1_is_left() {
     }
 }
 
-/// Without a watchdog that leads elsewhere, a counted trial that panics starts again; process 1 then
-/// gives it up if it runs at all.
+/// Without a watchdog fallback, a counted trial that panics boots again. PID 1 then rolls it back,
+/// if it runs at all.
 #[test]
 fn a_counted_trial_that_starts_twice_is_given_up() {
     let bench = Bench::new();

@@ -1,5 +1,5 @@
-//! The layer for Yocto, checked without bitbake: what can be wrong in it and was, or would only show
-//! in somebody's build.
+//! Checks the Yocto layer without bitbake, for past mistakes and those that only a build would
+//! reveal.
 
 use std::{
     fs,
@@ -54,7 +54,7 @@ fn no_recipe_is_called_as_the_distribution() {
     }
 }
 
-/// Wic looks in `files/wic` and says nothing when it finds no layout.
+/// Wic searches `files/wic` and fails silently if it finds no layout.
 #[test]
 fn layouts_are_where_wic_looks_and_recipes_name_them() {
     for path in files() {
@@ -113,7 +113,7 @@ fn nothing_in_it_is_known_to_fail() {
     }
 }
 
-/// Every file that a recipe takes from its own folder is there.
+/// Every file that a recipe takes from its own directory is there.
 #[test]
 fn recipes_bring_the_files_they_name() {
     for path in files().iter().filter(|path| path.ends_with(".bb") || path.ends_with(".inc")) {

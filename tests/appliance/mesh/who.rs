@@ -1,5 +1,5 @@
-//! A server for containers on emulated boards. It says its name and its client's address at port 80, by
-//! TCP and UDP; then what the service says that its argument names, or what is in that file.
+//! A test server on TCP and UDP port 80. It returns its host name and the client's address,
+//! followed by the response of the service, or the content of the file, that its argument names.
 
 use std::{
     io::{self, Read, Write},

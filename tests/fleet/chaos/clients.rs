@@ -1,4 +1,4 @@
-//! Clients of the boards: some write, one for each board reads.
+//! Concurrent writers, and one reader per node.
 
 use std::{
     collections::BTreeMap,
@@ -22,21 +22,21 @@ use crate::{
     lab::Lab,
 };
 
-/// Those who write, at the same time.
+/// The number of concurrent writers.
 pub(super) const WRITERS: u64 = 4;
-/// How long they wait for an answer.
+/// Request timeout.
 const PATIENCE: Duration = Duration::from_secs(20);
 const READ_EVERY: Duration = Duration::from_millis(250);
 const SERVICES_MIN: usize = 3;
 const SERVICES_MAX: usize = 12;
 const REPLICAS_MAX: u64 = 6;
 
-/// What clients share.
+/// State shared by the clients.
 pub(super) struct Clients {
     sockets: Vec<PathBuf>,
     ledger: Mutex<Ledger>,
     complaints: Mutex<Vec<String>>,
-    /// Held by each who writes, and by whoever wants that nobody does.
+    /// Writers hold this shared; an exclusive lock pauses them.
     pub(super) writing: RwLock<()>,
     pub(super) is_over: AtomicBool,
     pub(super) reads: AtomicU64,
@@ -74,7 +74,7 @@ impl Clients {
         !self.is_over.load(Ordering::Relaxed)
     }
 
-    /// Writes, whichever board it meets.
+    /// Writes through random nodes.
     pub(super) fn write(&self, mut random: Random) {
         while self.goes_on() {
             let writing = self.writing.read().unwrap_or_else(PoisonError::into_inner);
@@ -111,7 +111,7 @@ impl Clients {
         self.ledger().end_removal(name, outcome(answer.as_ref()));
     }
 
-    /// Removes all services there are. Nobody else must write.
+    /// Removes all services. Writers must be paused.
     pub(super) fn remove_all(&self) {
         let present = self.ledger().present();
         for (name, id, _) in present {
@@ -140,8 +140,8 @@ impl Clients {
         self.ledger().end_change(name, mark, outcome(answer.as_ref()));
     }
 
-    /// Reads from one board. An answer that does not say that it is old has all that was acknowledged
-    /// before it was asked for, and is never behind the one before.
+    /// Reads from one node. Responses not marked stale must be monotonic and include every write
+    /// acknowledged before the request.
     pub(super) fn read(&self, board: u8) {
         let mut last = Services::new();
         while self.goes_on() {

@@ -1,7 +1,7 @@
-//! A wrong clock for one process. All boards of a lab have the machine's, and no namespace gives them another.
+//! Skews one process's clock. Lab nodes share the host's, which no namespace can change.
 //!
-//! The C library reads it by a function of the kernel's that every process has a copy of (the vDSO). A few
-//! instructions are put behind that copy, and the library's pointer is bent to them.
+//! The C library reads the clock through the vDSO. This module appends a few instructions to the
+//! process's copy and redirects the library's pointer to them.
 
 use std::{
     fs::{self, File},
@@ -23,7 +23,7 @@ const CODE: [u8; 24] = [
     0xc3, 0, 0, // ret
 ];
 
-/// Has the clock of a process be so many seconds ahead. Fails if the process has ended.
+/// Advances a process's clock by `ahead` seconds. Fails if the process has exited.
 pub(super) fn set(process: u32, ahead: i64) -> io::Result<()> {
     let memory = File::options().read(true).write(true).open(format!("/proc/{process}/mem"))?;
     let maps = fs::read_to_string(format!("/proc/{process}/maps"))?;

@@ -1,5 +1,4 @@
-//! What happens to boards. The seed decides it before it happens; only who leads and who votes is as it is
-//! then.
+//! Injected faults. The seed determines them in advance, except for the current leader and voters.
 
 use std::{
     fmt,
@@ -13,7 +12,7 @@ use bramble_simulation::Random;
 use super::clock;
 use crate::{disks::Disk, lab::Lab};
 
-/// What is done to a board, and made good after a while.
+/// A temporary fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     /// Its cable is pulled.
@@ -24,9 +23,9 @@ enum Kind {
     Kill,
     /// Its daemon crashes.
     Crash,
-    /// Its daemon stands still.
+    /// Its daemon is suspended.
     Stop,
-    /// It does not hear the next board.
+    /// It is partitioned from the next node.
     Deafen,
     /// Its disk fills within a moment.
     Fill,
@@ -36,13 +35,13 @@ enum Kind {
     Clock(i64),
 }
 
-/// To whom.
+/// The affected nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Victims {
     One,
     Leader,
     Two,
-    /// So many managers that the others are no quorum.
+    /// Enough managers to lose quorum.
     Quorum,
     All,
 }
@@ -58,7 +57,7 @@ pub(super) struct Blow {
 struct Fault {
     kind: Kind,
     victims: Victims,
-    /// All boards; the first ones are meant.
+    /// All nodes; victims are taken from the front.
     order: Vec<u8>,
     lasts: Duration,
 }
@@ -77,7 +76,7 @@ impl Blow {
         Self { faults, quiet: Duration::from_millis(random.between(0, 3_000)) }
     }
 
-    /// Does it all, and makes it good.
+    /// Injects the faults and reverts them.
     pub(super) fn strike(&self, lab: &Lab, disks: &[Disk]) {
         thread::scope(|scope| {
             for fault in &self.faults {
@@ -90,7 +89,7 @@ impl Blow {
     }
 }
 
-/// Makes good what one fault has left of another.
+/// Reverts anything that overlapping faults left behind.
 pub(super) fn make_good(lab: &Lab, disks: &[Disk]) {
     for disk in disks {
         disk.thaw();
@@ -102,7 +101,7 @@ pub(super) fn make_good(lab: &Lab, disks: &[Disk]) {
     }
 }
 
-/// Gives a board an empty disk: it comes back as a new one, and its old self is removed.
+/// Gives a node an empty disk: it comes back as a new one, and its old self is removed.
 pub(super) fn replace_card(random: &mut Random, lab: &Lab, disks: &[Disk]) {
     let disk = &disks[random.index(disks.len())];
     let (board, witness) = (disk.board(), disk.board() % lab.boards + 1);
@@ -118,7 +117,7 @@ pub(super) fn replace_card(random: &mut Random, lab: &Lab, disks: &[Disk]) {
     });
 }
 
-/// Two faults may meet the same board: then one of them has nothing to do.
+/// Ignores errors, because two faults may hit the same node.
 fn attempt(lab: &Lab, verb: &str, board: u8) {
     drop(lab.try_bramble(&["lab", verb, &board.to_string()]));
 }
@@ -237,7 +236,7 @@ impl Fault {
     }
 }
 
-/// The boards that vote, as one of them sees it.
+/// The nodes that vote, as one of them sees it.
 fn managers(lab: &Lab, board: u8) -> Option<Vec<u8>> {
     let nodes = lab.get(board, "/nodes")?;
     let managers = nodes.as_array()?.iter().filter(|node| !node["ManagerStatus"].is_null());

@@ -1,6 +1,5 @@
-//! What clients were told, and whether the cluster keeps to it. Each change of a service appends a mark of
-//! its own to the service's label, by compare and swap: so one that is lost, made twice or in another
-//! order is seen there.
+//! Records responses and checks the cluster against them. Each change appends a unique mark to a
+//! service label by compare-and-swap, which exposes lost, duplicated and reordered writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +10,7 @@ const LABEL: &str = "marks";
 /// Marks that a label has room for: 4,096 bytes.
 pub(super) const MARKS_MAX: usize = 550;
 
-/// What became of a change, as its client sees it.
+/// A change's outcome as seen by its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     Acknowledged,
@@ -21,7 +20,7 @@ pub(super) enum Outcome {
     Unknown,
 }
 
-/// How a service is to run.
+/// A service's desired state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Wanted {
     pub replicas: u64,
@@ -29,7 +28,7 @@ pub(super) struct Wanted {
     pub revision: u64,
 }
 
-/// A service as a board tells of it.
+/// A service as a node reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Seen {
     pub id: String,
@@ -41,7 +40,7 @@ pub(super) struct Seen {
 /// By their names.
 pub(super) type Services = BTreeMap<String, Seen>;
 
-/// What a change makes of a service, if it is made.
+/// The effect of a change, if applied.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Change {
     pub replicas: Option<u64>,
@@ -57,7 +56,7 @@ struct Known {
     changes: BTreeMap<u64, (Change, Outcome)>,
 }
 
-/// All that clients know.
+/// The clients' combined history.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     services: BTreeMap<String, Known>,
@@ -66,7 +65,7 @@ pub(super) struct Ledger {
     pub told: [u64; 3],
 }
 
-/// What must be true of every answer that is asked for from now on.
+/// Guarantees that every later read must satisfy.
 #[derive(Debug)]
 pub(super) struct Promises {
     made: Vec<(String, Vec<u64>)>,
@@ -139,7 +138,7 @@ impl Ledger {
         Promises { made: made.collect(), removed }
     }
 
-    /// Compares with what the boards agree on while nobody writes. What was open is known then.
+    /// Checks the converged state while writers are paused, and resolves unknown outcomes.
     pub(super) fn settle(&mut self, services: &Services) -> Vec<String> {
         let mut complaints = self.promises().broken_by(services);
         for (name, seen) in services {
@@ -224,7 +223,7 @@ impl Promises {
     }
 }
 
-/// The services of a board's answer.
+/// The services of a node's answer.
 pub(super) fn services(answer: &Value) -> Option<Services> {
     answer.as_array()?.iter().map(service).collect()
 }

@@ -1,4 +1,4 @@
-//! What a cluster has to be like when nothing has happened to it for a moment.
+//! Convergence checks.
 
 use std::{
     collections::BTreeMap,
@@ -12,18 +12,18 @@ use crate::{
     lab::Lab,
 };
 
-/// How long all must be well, to count.
+/// How long the cluster must stay converged.
 const WELL_FOR: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 const PATIENCE: Duration = Duration::from_secs(5);
 /// How long a task may take to move.
 const MOVE_MILLISECONDS: u64 = 2_000;
 
-/// Waits until all boards say the same and exactly the wanted containers run. Returns how long that took
-/// and what they say; or, after so long, what is wrong.
+/// Waits until all nodes agree and exactly the desired containers run. Returns the elapsed time and
+/// the services, or the discrepancy on timeout.
 ///
-/// A cluster that is well moves tasks for balance, each with a second container for a moment. That has to end, but
-/// is no time that it took to be well.
+/// Rebalancing briefly runs a second container per task. It must finish, but does not count towards
+/// the elapsed time.
 pub(super) fn wait(lab: &Lab, longest: Duration) -> Result<(Duration, Services), String> {
     let began = Instant::now();
     let mut well = None;
@@ -50,7 +50,7 @@ pub(super) fn wait(lab: &Lab, longest: Duration) -> Result<(Duration, Services),
     }
 }
 
-/// The services, and the one that moves a task for balance; or what is wrong.
+/// Returns the services and any that is rebalancing, or the discrepancy.
 fn look(lab: &Lab) -> Result<(Services, Option<String>), String> {
     let mut agreed = None;
     for board in 1..=lab.boards {
@@ -91,7 +91,7 @@ fn look(lab: &Lab) -> Result<(Services, Option<String>), String> {
     }
 }
 
-/// Whether the newest task of a service was made for balance, and just now.
+/// Whether a service's newest task was just created by rebalancing.
 fn is_balanced_last(lab: &Lab, service: &str) -> bool {
     let picture = first_line(&lab.socket(1), "/bramble/live", PATIENCE).unwrap_or_default();
     let things = picture["put"].as_object().into_iter().flatten();

@@ -1,4 +1,4 @@
-//! Who holds ports 80 and 443, and what they show to clients outside the LAN.
+//! Ownership of ports 80 and 443, and their responses to clients outside the LAN.
 
 use std::net::TcpListener;
 

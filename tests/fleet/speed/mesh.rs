@@ -1,4 +1,4 @@
-//! How soon boards lead to a new task, and a published port beside Docker's.
+//! Routing latency for a new task, and published port performance compared with Docker.
 
 use std::{
     io::{BufRead, BufReader},
@@ -98,7 +98,7 @@ fn replace_a_task(lab: &Lab, service: &str) -> (Timestamp, String) {
         lab.docker(1, &ps).lines().next().expect("a task").to_owned()
     };
     lab.docker(1, &["kill", &first()]);
-    // Whoever looked meanwhile would be measured, too.
+    // Polling would distort the measurement.
     sleep(Duration::from_millis(600));
     let container =
         lab.get(1, &format!("/containers/{}/json", first())).expect("it has a successor");

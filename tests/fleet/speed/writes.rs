@@ -1,4 +1,4 @@
-//! What a small change costs: among many tasks, by way of a follower, while many listen, and beside etcd.
+//! Write latency with many tasks, through a follower, with many listeners, and compared with etcd.
 
 use std::{
     io::{self, BufRead, BufReader, Read, Write},
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::ask;
 use crate::lab::Lab;
 
-/// Somebody who keeps his connection to a board.
+/// A client with a persistent connection.
 struct Writer<S>(BufReader<S>);
 
 impl Writer<UnixStream> {
@@ -54,7 +54,7 @@ impl<S: Read + Write> Writer<S> {
     }
 }
 
-/// Its tasks wait for a board that does not come: no machine here runs so many.
+/// Its tasks stay pending, because the test host cannot run that many.
 fn service(name: &str, replicas: u32, value: u32) -> Value {
     json!({
         "Name": name,
@@ -105,7 +105,7 @@ fn a_write_costs_the_same_among_ten_thousand_tasks() {
     figures::tell("write-subscribers", heard / empty, "times");
 }
 
-/// Debian's etcd, on the network and the disk of a board.
+/// Debian's etcd, on the network and the disk of a node.
 struct Etcd(Child);
 
 impl Etcd {
@@ -125,7 +125,7 @@ impl Etcd {
         Self(etcd.stderr(Stdio::null()).spawn().expect("etcd starts"))
     }
 
-    /// A connection to that of a board, if it leads.
+    /// Connects to a node's etcd member if it is the leader.
     fn leading(lab: &Lab, board: u8) -> Option<Writer<TcpStream>> {
         let stream = on(&lab.network(board), || TcpStream::connect("127.0.0.1:2379")).join();
         let mut writer = Writer(BufReader::new(stream.ok()?.ok()?));
