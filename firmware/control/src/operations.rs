@@ -1,6 +1,6 @@
 //! Starts, follows and cancels operations. `planner::operation` decides their steps.
 
-mod driver;
+pub mod driver;
 pub mod jobs;
 pub mod restore;
 
@@ -19,7 +19,6 @@ use bramble_cluster::{
 };
 use bramble_planner::operation::activity;
 
-pub use self::driver::run;
 use crate::{Control, ControlError, leader, lookup, peer::Call, random::random};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(150);

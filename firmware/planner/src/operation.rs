@@ -2,6 +2,7 @@
 //! the previous one stopped.
 
 pub mod dump;
+mod parts;
 mod placement;
 mod request;
 mod restore;

@@ -10,15 +10,14 @@ use bramble_cluster::{
 use bramble_planner::backup::Lineage;
 use hyper::StatusCode;
 
-use super::{cluster_access::file_path, local};
+use super::{stored, local};
 use crate::{
     Control, ControlError, leader,
     operations::{
         self, jobs,
         restore::{ROUTE, start_volumes},
     },
-    peer::{self, Call},
-    transfers::reader,
+    peer::Call,
     volumes::{self, listing::recorded},
 };
 
@@ -55,21 +54,6 @@ pub async fn restore(
         }
     });
     task.await.map_err(|error| ControlError::internal(&error))?
-}
-
-/// Opens a stored backup on any node. Reads block.
-pub(crate) async fn open_stored(
-    control: &Arc<Control>,
-    file: &str,
-    location: &str,
-    holder: NodeId,
-) -> Result<Box<dyn Read + Send>, ControlError> {
-    let backup = super::file_name(file)?;
-    if holder == control.cluster.node {
-        return Ok(local(control).open(&super::location(location)?, backup).await?);
-    }
-    let response = peer::open(control, holder, &Call::get(file_path(&backup, location))).await?;
-    Ok(Box::new(reader(peer::check(response).await?)))
 }
 
 impl Restore {
@@ -175,7 +159,7 @@ impl Restore {
         control.cluster.state().check_volume_unlocked(name)?;
         let input = match &self.source {
             RestoreSource::Stored { file, location, holder } => {
-                open_stored(control, file, location, *holder).await?
+                stored::open(control, file, location, *holder).await?
             }
             _ => upload,
         };

@@ -1,8 +1,8 @@
-//! Lists stored backups.
+//! Lists and opens stored backups.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    io::Read, sync::Arc,
     time::Duration,
 };
 
@@ -15,9 +15,9 @@ use bramble_storage::backup::{StoredBackup, series_of, targets};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::{local, location, read_or_default};
+use super::{cluster_access::file_path, local, location, read_or_default};
 use crate::{
-    Control,
+    Control, ControlError, transfers::reader,
     peer::{self, Call, escape, others},
 };
 
@@ -86,7 +86,22 @@ pub(super) async fn wanted_targets(
     (wanted, warnings)
 }
 
-pub(super) fn parse_all(targets: &BTreeSet<String>) -> Vec<BackupTarget> {
+pub(super) /// Opens a stored backup on any node. Reads block.
+pub(crate) async fn open(
+    control: &Arc<Control>,
+    file: &str,
+    location: &str,
+    holder: NodeId,
+) -> Result<Box<dyn Read + Send>, ControlError> {
+    let backup = super::file_name(file)?;
+    if holder == control.cluster.node {
+        return Ok(local(control).open(&super::location(location)?, backup).await?);
+    }
+    let response = peer::open(control, holder, &Call::get(file_path(&backup, location))).await?;
+    Ok(Box::new(reader(peer::check(response).await?)))
+}
+
+fn parse_all(targets: &BTreeSet<String>) -> Vec<BackupTarget> {
     targets.iter().filter_map(|target| BackupTarget::parse(target)).collect()
 }
 

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use self::loader::LoaderTask;
 use crate::{
     Control, ControlError,
-    backups::{local, offsite::jobs::reading_setup, restore::open_stored},
+    backups::{local, offsite::jobs::reading_setup, stored},
     peer::{self, Call},
     volumes,
 };
@@ -169,7 +169,7 @@ impl Job {
                 ));
             }
             RestoreSource::Stored { file, location, holder } => {
-                RestoreInput::Stream(open_stored(control, &file, &location, holder).await?)
+                RestoreInput::Stream(stored::open(control, &file, &location, holder).await?)
             }
             RestoreSource::Offsite { snapshot, volume: id, form } => {
                 let repository = self.work.repository.as_deref().cloned().unwrap_or_default();

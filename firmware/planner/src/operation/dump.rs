@@ -6,7 +6,7 @@ use bramble_cluster::{
     operation::{RestorePart, RestoreSource},
 };
 
-use super::request::{part_for, slot_volume, users};
+use super::parts::{part_for, slot_volume, users};
 use crate::backup::dumped_names;
 
 /// The command in a volume's label, or else in its service's. An empty label turns it off.

@@ -7,7 +7,7 @@ use bramble_cluster::{
     operation::{RestorePart, RestoreSource},
 };
 
-use super::request::{origin, part_for, slot_volume, users};
+use super::parts::{origin, part_for, slot_volume, users};
 use crate::{
     backup::protection::{is_beside, target_of},
     scheduler::filter::meets,

@@ -11,7 +11,7 @@ use std::{fs, io, path::PathBuf};
 use bramble_cluster::{VolumeCopy, chain, has_shared_options, operation::RestorePart};
 use bramble_containers::{HeldVolume, HoldError, Replacement, VisitedVolume, probe_volume};
 
-pub use self::{input::RestoreInput, loader::Loader};
+pub use self::{input::RestoreInput, sandbox::Loader};
 use super::{
     context::{Backups, on_thread},
     error::{BackupError, Result, cannot},

@@ -64,7 +64,8 @@ pub(super) fn start_controllers(
     });
     tasks.spawn(copy_logs(LogStore::new(&daemon.layout()), warner("logs")).map(Ok));
     tasks.spawn(
-        bramble_control::operations::run(Arc::clone(control), warner("operations")).err_into(),
+        bramble_control::operations::driver::run(Arc::clone(control), warner("operations"))
+            .err_into(),
     );
     tasks.spawn(backups::offsite::run(Arc::clone(control), warner("offsite")).err_into());
     tasks.spawn(bramble_ingress::acme::run(Arc::clone(control), warner("certificates")).err_into());

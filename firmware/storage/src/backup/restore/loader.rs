@@ -5,11 +5,9 @@
 
 use std::{fs::File, io, time::Duration};
 
-use bramble_cluster::{Digest, Mount, MountKind, operation::RestoreSource};
-use bramble_containers::ContainerFile;
+use bramble_cluster::{Mount, MountKind, operation::RestoreSource};
 use bramble_images::decompressed;
 use bramble_planner::operation::dump::{Diagnostic, diagnose};
-use bramble_workload::EffectiveSpec;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, BufReader, copy, sink},
     net::unix::pipe,
@@ -17,7 +15,10 @@ use tokio::{
 };
 use tokio_util::io::SyncIoBridge;
 
-use super::{DUMP, StagedVolume, sandbox::Sandbox};
+use super::{
+    DUMP, StagedVolume,
+    sandbox::{Loader, Sandbox},
+};
 use crate::{
     backup::{
         context::on_thread,
@@ -41,23 +42,6 @@ const PROBE_BYTES: u64 = 1 << 20;
 const STDERR_TIMEOUT: Duration = Duration::from_secs(5);
 const LINE_BYTES: u64 = 4_096;
 const LINES_SHOWN: usize = 5;
-
-/// The container that loads a dump.
-#[derive(Debug, Clone)]
-pub struct Loader {
-    /// What the database's own container runs.
-    pub spec: EffectiveSpec,
-    /// Its image, which this node has, as it has the content images of its mounts.
-    pub image: Digest,
-    /// Its secrets and configs.
-    pub files: Vec<ContainerFile>,
-    /// The host names that mean the container itself.
-    pub names: Vec<String>,
-    /// The command that reads the dump.
-    pub restore: String,
-    /// The backup command. The restore command must run only once, so this shows when it can.
-    pub probe: Option<String>,
-}
 
 /// The first lines of each kind on a restore command's standard error.
 #[derive(Debug, Default)]

@@ -7,14 +7,16 @@ use std::{
 };
 
 use bramble_cluster::{
-    CONTENT_ROOT, Labels, Mount, MountKind, Propagation, SUBPATH_LABEL, has_shared_options,
+    CONTENT_ROOT, Digest, Labels, Mount, MountKind, Propagation, SUBPATH_LABEL, has_shared_options,
     plain_options,
 };
-use bramble_containers::{ExecIo, ExecRequest, LogQuery, RunningExec, prepare_subpath};
-use bramble_workload::{HostConfig, Workload};
+use bramble_containers::{
+    ContainerFile, ExecIo, ExecRequest, LogQuery, RunningExec, prepare_subpath,
+};
+use bramble_workload::{EffectiveSpec, HostConfig, Workload};
 use tokio::{net::unix::pipe, time::sleep};
 
-use super::{Loader, StagedVolume};
+use super::StagedVolume;
 use crate::backup::{
     context::{Backups, on_thread},
     error::{BackupError, Result, cannot},
@@ -24,6 +26,23 @@ use crate::backup::{
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The least time for a server to write what it has loaded.
 const SERVER_GRACE: Duration = Duration::from_secs(60);
+
+/// The container that loads a dump.
+#[derive(Debug, Clone)]
+pub struct Loader {
+    /// What the database's own container runs.
+    pub spec: EffectiveSpec,
+    /// Its image, which this node has, as it has the content images of its mounts.
+    pub image: Digest,
+    /// Its secrets and configs.
+    pub files: Vec<ContainerFile>,
+    /// The host names that mean the container itself.
+    pub names: Vec<String>,
+    /// The command that reads the dump.
+    pub restore: String,
+    /// The backup command. The restore command must run only once, so this shows when it can.
+    pub probe: Option<String>,
+}
 
 pub(super) struct Sandbox {
     container: TemporaryContainer,
