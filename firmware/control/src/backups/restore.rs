@@ -4,13 +4,13 @@ use std::{io::Read, sync::Arc};
 
 use bramble_api_types::operation::{OperationStatus, VolumeRestore, VolumesRestore};
 use bramble_cluster::{
-    Command, NodeId, OperationId, Volume, VolumeCommand, VolumeId,
+    Command, OperationId, Volume, VolumeCommand, VolumeId,
     operation::{RestorePart, RestoreSource},
 };
 use bramble_planner::backup::Lineage;
 use hyper::StatusCode;
 
-use super::{stored, local};
+use super::{local, stored};
 use crate::{
     Control, ControlError, leader,
     operations::{

@@ -2,7 +2,8 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io::Read, sync::Arc,
+    io::Read,
+    sync::Arc,
     time::Duration,
 };
 
@@ -17,8 +18,9 @@ use tokio::time::timeout;
 
 use super::{cluster_access::file_path, local, location, read_or_default};
 use crate::{
-    Control, ControlError, transfers::reader,
+    Control, ControlError,
     peer::{self, Call, escape, others},
+    transfers::reader,
 };
 
 pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -86,7 +88,7 @@ pub(super) async fn wanted_targets(
     (wanted, warnings)
 }
 
-pub(super) /// Opens a stored backup on any node. Reads block.
+/// Opens a stored backup on any node. Reads block.
 pub(crate) async fn open(
     control: &Arc<Control>,
     file: &str,
@@ -101,7 +103,7 @@ pub(crate) async fn open(
     Ok(Box::new(reader(peer::check(response).await?)))
 }
 
-fn parse_all(targets: &BTreeSet<String>) -> Vec<BackupTarget> {
+pub(super) fn parse_all(targets: &BTreeSet<String>) -> Vec<BackupTarget> {
     targets.iter().filter_map(|target| BackupTarget::parse(target)).collect()
 }
 

@@ -3,8 +3,7 @@
 use std::{collections::BTreeSet, path::Path};
 
 use bramble_cluster::{
-    ClusterState, Labels, NodeId, RESTORED_FROM_LABEL, Service, ServiceMode, Slot, Volume,
-    VolumeId,
+    ClusterState, Labels, NodeId, RESTORED_FROM_LABEL, VolumeId,
     operation::{Operation, Restore, RestorePart, RestoreSource, Work},
 };
 
