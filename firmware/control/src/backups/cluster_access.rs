@@ -13,7 +13,7 @@ use bramble_storage::backup::{
 };
 use hyper::{Request, StatusCode};
 
-use super::{BARRIER_ROUTE, read_or_default, stack};
+use super::{BARRIER_ROUTE, read_or_default, stack, stored::file_path};
 use crate::{
     Control, ControlError, leader,
     peer::{self, Call, escape},
@@ -130,10 +130,6 @@ async fn scheduled_backup(
         () = replaced => return Ok(None),
     };
     Ok(serde_json::Deserializer::from_slice(&lines).into_iter().map_while(Result::ok).last())
-}
-
-pub(super) fn file_path(name: &BackupName, location: &str) -> String {
-    format!("/bramble/backups/files/{name}?location={}", escape(location))
 }
 
 fn unavailable(error: impl ToString) -> BackupError {

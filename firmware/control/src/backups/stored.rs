@@ -11,12 +11,12 @@ use bramble_api_types::{
     json::rfc3339,
     volume::{BackupFile, BackupList},
 };
-use bramble_cluster::{BackupTarget, NodeId};
+use bramble_cluster::{BackupName, BackupTarget, NodeId};
 use bramble_storage::backup::{StoredBackup, series_of, targets};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::{cluster_access::file_path, local, location, read_or_default};
+use super::{local, location, read_or_default};
 use crate::{
     Control, ControlError,
     peer::{self, Call, escape, others},
@@ -101,6 +101,10 @@ pub(crate) async fn open(
     }
     let response = peer::open(control, holder, &Call::get(file_path(&backup, location))).await?;
     Ok(Box::new(reader(peer::check(response).await?)))
+}
+
+pub(super) fn file_path(name: &BackupName, location: &str) -> String {
+    format!("/bramble/backups/files/{name}?location={}", escape(location))
 }
 
 pub(super) fn parse_all(targets: &BTreeSet<String>) -> Vec<BackupTarget> {
