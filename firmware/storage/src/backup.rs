@@ -22,6 +22,7 @@ mod pending_dump;
 mod repository;
 mod restore;
 mod scheduler;
+mod shell;
 mod source;
 mod spool;
 mod stack_files;

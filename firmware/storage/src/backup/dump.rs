@@ -16,6 +16,7 @@ use tokio::{
 use super::{
     context::Backups,
     error::{BackupError, Result, cannot},
+    shell,
     source::Source,
     spool::CHUNK_BYTES,
 };
@@ -114,7 +115,7 @@ impl Backups {
                 "a dump needs a running container that uses volume {name}"
             ))
         })?;
-        let command = ["/bin/sh", "-c", command].map(str::to_owned).into();
+        let command = shell::arguments(command);
         let request = ExecRequest { command, ..ExecRequest::default() };
         let (io, stdin, stdout, stderr) = ExecIo::piped().map_err(cannot("create pipes"))?;
         let exec = self.engine.keeper().exec(container, request, io).await;

@@ -97,12 +97,15 @@ impl Loader {
     }
 
     /// Runs the restore command, and returns its harmless messages.
-    async fn feed(&self, sandbox: &Sandbox, dump: File) -> Result<Vec<String>> {
+    async fn feed(&self, sandbox: &Sandbox, mut dump: File, is_raw: bool) -> Result<Vec<String>> {
         let (exec, stdin, stdout, stderr) = sandbox.exec(&self.restore).await?;
         bramble_threads::spawn(drain(stdout));
         let mut stdin = SyncIoBridge::new(stdin);
         let fed = on_thread(move || {
-            let fed = decompressed(dump).and_then(|mut dump| io::copy(&mut dump, &mut stdin));
+            let fed = match is_raw {
+                true => io::copy(&mut dump, &mut stdin),
+                false => decompressed(dump).and_then(|mut dump| io::copy(&mut dump, &mut stdin)),
+            };
             fed.map_err(cannot("pass the dump to the restore command"))
         });
         let mut diagnostics = Diagnostics::default();
@@ -201,7 +204,10 @@ impl StagedVolume {
                 .await
                 .map_err(|error| explained(&error, &exit))?;
         }
-        let loaded = loader.feed(&sandbox, dump).await.map_err(|error| explained(&error, &exit));
+        // restic returns what the backup command wrote, so any compression is the command's own.
+        let is_raw = matches!(self.part.source, RestoreSource::Offsite { .. });
+        let loaded =
+            loader.feed(&sandbox, dump, is_raw).await.map_err(|error| explained(&error, &exit));
         let stopped = sandbox.stop(loaded.is_ok()).await;
         loaded.and_then(|messages| stopped.map(|()| messages))
     }

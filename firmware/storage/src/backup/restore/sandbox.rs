@@ -20,6 +20,7 @@ use super::StagedVolume;
 use crate::backup::{
     context::{Backups, on_thread},
     error::{BackupError, Result, cannot},
+    shell,
     temporary::TemporaryContainer,
 };
 
@@ -110,7 +111,7 @@ impl Sandbox {
         &self,
         command: &str,
     ) -> Result<(RunningExec, pipe::Sender, pipe::Receiver, pipe::Receiver)> {
-        let command = ["/bin/sh", "-c", command].map(str::to_owned).into();
+        let command = shell::arguments(command);
         let request = ExecRequest { command, ..ExecRequest::default() };
         let (io, stdin, stdout, stderr) = ExecIo::piped().map_err(cannot("create pipes"))?;
         let exec = self.container.engine.keeper().exec(self.container.id, request, io).await;
