@@ -261,7 +261,11 @@ impl Simulation {
             }
             Some(Fault::Removal(node)) => {
                 self.take_down(node, u64::MAX);
-                self.propose(Command::RemoveNode { id: id(node), is_forced: true });
+                let removal = Command::RemoveNode { id: id(node), is_forced: true };
+                if !self.propose(removal) && self.world.state.member(id(node)).is_some() {
+                    // The quorum needs the node, so it has to return.
+                    self.down.insert(node, 100);
+                }
             }
             _ => {
                 if fault == Some(Fault::Cancel) {

@@ -1,7 +1,8 @@
 //! Rolls back each kind of broken deployment, with every interruption before every step.
 
 use bramble_cluster::{
-    FailureAction, RevisionOutcome, TaskState, Version, limits,
+    FailureAction, PrefetchCommand, PrefetchReport, PrefetchState, RevisionOutcome, TaskState,
+    Version, limits,
     operation::{Rollback, Work},
 };
 
@@ -73,6 +74,30 @@ fn pass(world: &mut World, seconds: u64) {
             }
         }
         world.work();
+        finish_pulls(world);
+    }
+}
+
+/// An update waits until its nodes have pulled the image.
+fn finish_pulls(world: &mut World) {
+    let mut reports = Vec::new();
+    for service in world.state.services().values() {
+        for (node, pull) in &service.prefetches {
+            if pull.state == PrefetchState::Pending {
+                let report = PrefetchReport {
+                    service: service.id,
+                    planned_at: pull.planned_at,
+                    error: None,
+                };
+                reports.push(Command::Prefetch {
+                    node: *node,
+                    command: PrefetchCommand::Report(report),
+                });
+            }
+        }
+    }
+    if !reports.is_empty() {
+        world.apply(reports);
     }
 }
 
