@@ -35,6 +35,7 @@ fn a_switch_and_an_undo_can_be_repeated_after_a_restart() {
     let base = tempfile::tempdir().unwrap();
     let layout = Layout::new(base.path().join("run"), base.path(), "/");
     let target = base.path().join("disk");
+    fs::create_dir(&target).unwrap();
     let kinds = [
         Replacement::of_volume(&layout, "db", Some("1")).unwrap(),
         Replacement::of_path(&layout, "/bind", &base.path().join("bind"), Some("1")).unwrap(),
