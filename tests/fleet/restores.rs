@@ -1,6 +1,10 @@
 //! A restore takes effect whole or not at all.
 
-use crate::{images, project::Project};
+use crate::{
+    images,
+    offsite::site::{REPOSITORY, Site},
+    project::Project,
+};
 
 const WIKI: &str = "
 services:
@@ -40,18 +44,20 @@ volumes: {files: {}}
 secrets: {token: {file: token}}
 ";
 
+/// Runs a statement once the client is connected.
+fn query(project: &Project, statement: &str) -> String {
+    let psql = "bramble exec wiki_db psql -U postgres wiki -Atc";
+    project.await_output(&format!("{psql} 'select wait_event from pg_stat_activity'"), "PgSleep");
+    project.run(&format!("{psql} '{statement}'"))
+}
+
 #[test]
 fn a_dump_restores_under_a_connected_client_and_a_bad_one_changes_nothing() {
     let project = Project::new(1);
     let image = images::write(&images::postgres(), "postgres", project.lab.folder());
     project.write("wiki/compose.yaml", WIKI);
     project.run(&format!("docker load -i {} && cd wiki && bramble stack deploy", image.display()));
-    let sql = |text: &str| {
-        let psql = "bramble exec wiki_db psql -U postgres wiki -Atc";
-        let clients = "select wait_event from pg_stat_activity";
-        project.await_output(&format!("{psql} '{clients}'"), "PgSleep");
-        project.run(&format!("{psql} '{text}'"))
-    };
+    let sql = |text: &str| query(&project, text);
     sql("create table pages as select generate_series(1, 100) as id");
     project.run("bramble volume backup wiki_db --to good.dump");
     sql("delete from pages where id > 10");
@@ -70,6 +76,40 @@ fn a_dump_restores_under_a_connected_client_and_a_bad_one_changes_nothing() {
     project.refused("bramble volume restore wiki_db good.dump", "add --empty");
     project.run("bramble volume restore wiki_db good.dump --empty && bramble stack start wiki");
     assert_eq!(sql("select count(*) from pages"), "100");
+}
+
+#[test]
+fn mistakes_in_dump_labels_lose_no_rows() {
+    let disk = tempfile::tempdir().unwrap();
+    let site = Site::new(1, disk.path());
+    let project = &site.project;
+    let image = images::write(&images::postgres(), "postgres", project.lab.folder());
+    project.run(&format!("docker load -i {}", image.display()));
+    let deploy = |dump: &str, restore: &str| {
+        let labels =
+            format!("{restore}\n        bramble.backup.exclude: /var/lib/postgresql/data, /cahce");
+        let stack = WIKI.replacen("psql -U postgres", &labels, 1);
+        project.write("wiki/compose.yaml", &stack.replace("pg_dumpall --clean -U postgres", dump));
+        project.run("cd wiki && bramble stack deploy 2>&1")
+    };
+    let output = deploy("pg_dump -U postgres | gzip", "cat");
+    assert!(output.contains("`/cahce` in bramble.backup.exclude matches no mount"), "{output}");
+    query(project, "create table pages as select generate_series(1, 100) as id");
+    project.refused("bramble stack backup wiki --to safe:", "contains no table");
+    project.run("bramble exec wiki_db pg_dump -Fc -U postgres > wrong.dump");
+    project.refused("bramble volume restore wiki_db wrong.dump --empty", "contains no table");
+
+    let dump = "pg_dumpall --clean -U postgres | gzip";
+    deploy(dump, "gunzip | pqsl -U postgres");
+    project.run("bramble stack backup wiki --to safe:");
+    project.run(&format!("bramble offsite enable {REPOSITORY} --key-file disk/key"));
+    project.refused("bramble stack restore wiki --overwrite", "correct bramble.backup.restore");
+    deploy(dump, "gunzip | psql -U postgres");
+    for options in ["--empty", "--offsite"] {
+        query(project, "delete from pages");
+        project.run(&format!("bramble stack restore wiki --overwrite {options}"));
+        assert_eq!(query(project, "select count(*) from pages"), "100");
+    }
 }
 
 #[test]

@@ -8,7 +8,9 @@ mod rules;
 mod schedule;
 mod selection;
 
-pub use capture::{Group, Method, dumped_names, groups, is_readable, method, stack_group};
+pub use capture::{
+    Group, Method, dumped_names, groups, is_readable, label_warnings, method, stack_group,
+};
 pub use retention::{StackRecord, expired, expired_stack_files, next_sequence};
 pub use rules::{
     GROUP_KEY, LOCKED_KEY, SERVICE_KEY, ServiceRules, effective_labels, scheduled_stacks,

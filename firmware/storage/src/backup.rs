@@ -12,6 +12,7 @@ mod barrier;
 mod capture;
 mod context;
 mod dump;
+mod dump_contents;
 mod error;
 mod exposure;
 mod group;

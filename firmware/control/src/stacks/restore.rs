@@ -36,6 +36,7 @@ pub async fn start(
     control.cluster.state().check_stack_unlocked(name)?;
     let node = request.node.as_ref().map(|node| peer::find_node(&control, node)).transpose()?;
     let (mut saved, images) = Box::pin(saved::open(&control, &original, &request)).await?;
+    saved.use_current_restore_commands(&control.cluster.state());
     if request.copy.is_some() {
         copy::rename(&mut saved, &original, name).map_err(|reason| {
             ControlError::BadRequest(format!("cannot restore {original} as {name}: {reason}"))

@@ -6,7 +6,7 @@ use bramble_cluster::{
     ClusterState, ContainerNetwork, DIRECTORY_LABEL, Feature, STACK_LABEL, SUBPATH_LABEL,
     ServiceMode, ServiceSpec, StackDeployment,
 };
-use bramble_planner::volumes::handover;
+use bramble_planner::{backup::label_warnings, volumes::handover};
 
 use crate::services::data::{has_same_target, mounts, source_of};
 
@@ -19,8 +19,8 @@ pub(super) fn review(
     handover::check_orphans(before, deployment)?;
     let stack = deployment.name.as_str();
     let (mut warnings, mut holders) = (Vec::new(), BTreeMap::new());
-    for spec in after.services_of(stack).map(|service| &service.spec) {
-        let name = &spec.name;
+    for service in after.services_of(stack) {
+        let (spec, name) = (&service.spec, &service.spec.name);
         for ip in &spec.task.fixed_addresses {
             if let Some(other) = holders.insert(ip, name) {
                 return Err(format!("services {other} and {name} have the same address {ip}"));
@@ -39,7 +39,7 @@ pub(super) fn review(
             spec,
         );
         let twin = handover::twin_warning(after, spec, |other| other.spec.stack() == Some(stack));
-        let found = [sidecar, order, twin].into_iter().flatten();
+        let found = [sidecar, order, twin].into_iter().flatten().chain(label_warnings(service));
         warnings.extend(found.map(|warning| format!("{name}: {warning}")));
         for port in &spec.endpoint.ports {
             for ip in port.host_ips.iter().filter(|ip| !can_publish_on(after, **ip)) {

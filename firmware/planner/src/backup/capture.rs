@@ -101,8 +101,8 @@ pub fn groups<'a>(
 pub fn stack_group<'a>(state: &'a ClusterState, stack: &'a str) -> Group<'a> {
     let mut group = Group { stacks: [stack].into(), ..Group::default() };
     for volume in state.volumes().all().values().filter(|volume| has_data(state, volume)) {
-        let is_saved = mounts(state, volume).any(|(service, _, source)| {
-            service.spec.stack() == Some(stack) && is_covered(service, &source)
+        let is_saved = mounts(state, volume).any(|(service, slot, source)| {
+            service.spec.stack() == Some(stack) && is_covered(state, service, slot, &source)
         });
         if is_saved {
             group.volumes.push(volume);
@@ -171,17 +171,51 @@ pub(super) fn mounts<'a>(
 }
 
 /// Whether a service's local backups include a mount.
-pub(super) fn is_covered(service: &Service, source: &DataSource<'_>) -> bool {
+pub(super) fn is_covered(
+    state: &ClusterState,
+    service: &Service,
+    slot: Slot,
+    source: &DataSource<'_>,
+) -> bool {
     let is_input = source.mount.is_read_only && source.name.starts_with('/');
-    !is_input
-        && !is_listed(service, BACKUP_EXCLUDE_LABEL, source)
-        && !is_own_target(service, source)
+    !is_input && !is_excluded(state, service, slot, source) && !is_own_target(service, source)
+}
+
+/// Whether a service's label leaves a mount out. Excluding a database's files keeps its dump.
+pub(super) fn is_excluded(
+    state: &ClusterState,
+    service: &Service,
+    slot: Slot,
+    source: &DataSource<'_>,
+) -> bool {
+    is_listed(service, BACKUP_EXCLUDE_LABEL, source)
+        && (method(&service.spec.labels, true) == Method::Files
+            || !dumped_names(state, service, slot).contains(&source.name))
+}
+
+/// Warns of the entries in a service's backup labels that name none of its mounts.
+pub fn label_warnings(service: &Service) -> Vec<String> {
+    let mounts = &service.spec.task.container.mounts;
+    let data = Vec::from_iter(service.spec.mounted_data(service.id, Slot::Replica(1)));
+    let names = data.iter().map(|data| &data.name).chain(mounts.iter().map(|mount| &mount.target));
+    let mut warnings = Vec::new();
+    for label in [BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL] {
+        let unknown =
+            entries(service, label).filter(|entry| !names.clone().any(|name| is_same(entry, name)));
+        warnings.extend(unknown.map(|entry| format!("`{entry}` in {label} matches no mount")));
+    }
+    warnings
 }
 
 /// Whether a label lists a mount by its volume name, bind source or container path.
-pub(super) fn is_listed(service: &Service, label: &str, source: &DataSource<'_>) -> bool {
-    let mut entries = service.spec.labels.get(label).into_iter().flat_map(|list| list.split(','));
-    entries.any(|entry| is_same(entry, &source.name) || is_same(entry, &source.mount.target))
+fn is_listed(service: &Service, label: &str, source: &DataSource<'_>) -> bool {
+    entries(service, label)
+        .any(|entry| is_same(entry, &source.name) || is_same(entry, &source.mount.target))
+}
+
+fn entries<'a>(service: &'a Service, label: &str) -> impl Iterator<Item = &'a str> {
+    let all = service.spec.labels.get(label).into_iter().flat_map(|list| list.split(','));
+    all.map(str::trim).filter(|entry| !entry.is_empty())
 }
 
 pub(super) fn is_same(written: &str, name: &str) -> bool {

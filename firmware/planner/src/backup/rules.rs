@@ -128,7 +128,9 @@ pub(super) fn inherited_labels(state: &ClusterState, node: NodeId) -> ServiceRul
             let dumped =
                 if has_dump { dumped_names(state, service, slot) } else { BTreeSet::new() };
             let sources = state.volumes().sources(service, &service.spec.task, slot);
-            for source in sources.into_iter().filter(|source| is_covered(service, source)) {
+            for source in
+                sources.into_iter().filter(|source| is_covered(state, service, slot, source))
+            {
                 let is_read_only = source.mount.is_read_only;
                 let mut labels = all.clone();
                 labels.retain(|key, _| match key.as_str() {

@@ -89,6 +89,24 @@ fn written<'a>(
     sources.into_iter().filter(|source| !source.mount.is_read_only)
 }
 
+/// Whether a whole dump is of one SQL database that has no table. `pg_dump` without a database name
+/// and `sqlite3` with a wrong path write such a dump and exit with 0. A dump of a whole server cannot
+/// have missed the data.
+pub fn lacks_tables(dump: &[u8]) -> bool {
+    const HEADERS: [&str; 5] = [
+        "-- PostgreSQL database dump",
+        "PGDMP",
+        "PRAGMA foreign_keys=OFF;",
+        "-- MariaDB dump",
+        "-- MySQL dump",
+    ];
+    const CONTENTS: [&str; 5] =
+        [" TABLE ", "COPY ", " INTO ", "BLOB", "-- PostgreSQL database cluster dump"];
+    let text = String::from_utf8_lossy(dump);
+    text.lines().take(3).any(|line| HEADERS.iter().any(|header| line.starts_with(header)))
+        && !CONTENTS.iter().any(|mark| text.contains(mark))
+}
+
 /// What a line on a restore command's standard error means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Diagnostic {
@@ -128,6 +146,20 @@ pub fn diagnose(line: &str) -> Diagnostic {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_known_dump_of_one_database_can_lack_tables() {
+        for (dump, expected) in [
+            ("--\n-- PostgreSQL database dump\n--\nSET row_security = off;", true),
+            ("--\n-- PostgreSQL database dump\n--\nCREATE UNLOGGED TABLE a ();", false),
+            ("--\n-- PostgreSQL database cluster dump\n-- PostgreSQL database dump", false),
+            ("PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\nCOMMIT;", true),
+            ("-- MariaDB dump 10.19\nREPLACE INTO a VALUES (1);", false),
+            ("REDIS0011", false),
+        ] {
+            assert_eq!(lacks_tables(dump.as_bytes()), expected, "{dump}");
+        }
+    }
 
     #[test]
     fn only_errors_that_leave_the_data_correct_are_harmless() {

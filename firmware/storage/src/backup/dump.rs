@@ -5,7 +5,7 @@
 use std::{collections::BTreeSet, io::Write, time::Duration};
 
 use bramble_cluster::{BACKUP_COMMAND_LABEL, BACKUP_TIMEOUT_LABEL, ContainerId};
-use bramble_containers::{ExecIo, ExecRequest, RunningExec};
+use bramble_containers::RunningExec;
 use bramble_planner::backup::SERVICE_KEY;
 use bramble_units::{DurationSyntax, format_duration, parse_duration};
 use tokio::{
@@ -15,6 +15,7 @@ use tokio::{
 
 use super::{
     context::Backups,
+    dump_contents::{INSPECTED_BYTES, holds_no_data},
     error::{BackupError, Result, cannot},
     shell,
     source::Source,
@@ -115,11 +116,7 @@ impl Backups {
                 "a dump needs a running container that uses volume {name}"
             ))
         })?;
-        let command = shell::arguments(command);
-        let request = ExecRequest { command, ..ExecRequest::default() };
-        let (io, stdin, stdout, stderr) = ExecIo::piped().map_err(cannot("create pipes"))?;
-        let exec = self.engine.keeper().exec(container, request, io).await;
-        let exec = exec.map_err(cannot("start the command in the container"))?;
+        let (exec, stdin, stdout, stderr) = shell::exec(&self.engine, container, command).await?;
         Ok((Process { exec, stderr: bramble_threads::spawn(summarize(stderr)) }, stdin, stdout))
     }
 }
@@ -129,14 +126,23 @@ impl Dump {
     pub(super) fn write(self, mut target: impl Write) -> Result<()> {
         let Self { first, mut output, process, runtime, silence, running } = self;
         let (mut buffer, mut length) = (vec![first; CHUNK_BYTES], 1);
+        let mut start = Vec::new();
         while length > 0 {
+            start.extend_from_slice(&buffer[..length.min(INSPECTED_BYTES - start.len())]);
             target.write_all(&buffer[..length]).map_err(cannot("write the dump"))?;
             let read = runtime.block_on(within(silence, output.read(&mut buffer)))?;
             length = read.map_err(cannot("read the dump"))?;
         }
         let exited = runtime.block_on(within(silence, process.wait()))?;
         let _ = running.send(());
-        exited
+        exited?;
+        if start.len() < INSPECTED_BYTES && holds_no_data(&start[..]) {
+            return Err(BackupError::Conflict(format!(
+                "the dump contains no table: check that {BACKUP_COMMAND_LABEL} names the right \
+                 database, or remove that label to save the files"
+            )));
+        }
+        Ok(())
     }
 }
 
@@ -163,15 +169,10 @@ impl Process {
     }
 }
 
-async fn drain(stream: &mut pipe::Receiver) {
-    // The exit status tells whether the command worked.
-    let _ = tokio::io::copy(stream, &mut tokio::io::sink()).await;
-}
-
 /// The start of a stream, on one line.
 async fn summarize(mut stream: pipe::Receiver) -> String {
     let mut start = Vec::new();
     let _ = (&mut stream).take(STDERR_BYTES).read_to_end(&mut start).await;
-    drain(&mut stream).await;
+    shell::drain(stream).await;
     String::from_utf8_lossy(&start).split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -1,13 +1,43 @@
 //! How backup and restore commands run in a container.
 
+use bramble_cluster::ContainerId;
+use bramble_containers::{ExecIo, ExecRequest, RunningExec};
+use bramble_engine::Engine;
+use tokio::{
+    io::{copy, sink},
+    net::unix::pipe,
+};
+
+use super::error::{Result, cannot};
+
 /// Runs `$1` with `pipefail`. Debian 12's `/bin/sh` lacks the option, but its images have Bash.
 const WITH_PIPEFAIL: &str = r#"for shell in /bin/sh 'bash --posix -O xpg_echo'; do
     $shell -o pipefail -c : 2>/dev/null && exec $shell -o pipefail -c "$1"
 done
 exec /bin/sh -c "$1""#;
 
+/// A command with its standard input, output and error.
+pub(super) type PipedExec = (RunningExec, pipe::Sender, pipe::Receiver, pipe::Receiver);
+
+/// Starts a shell command.
+pub(super) async fn exec(
+    engine: &Engine,
+    container: ContainerId,
+    command: &str,
+) -> Result<PipedExec> {
+    let request = ExecRequest { command: arguments(command), ..ExecRequest::default() };
+    let (io, stdin, stdout, stderr) = ExecIo::piped().map_err(cannot("create pipes"))?;
+    let exec = engine.keeper().exec(container, request, io).await;
+    Ok((exec.map_err(cannot("start the command in the container"))?, stdin, stdout, stderr))
+}
+
+/// Discards a command's output. Its exit status tells whether it worked.
+pub(super) async fn drain(mut stream: pipe::Receiver) {
+    let _ = copy(&mut stream, &mut sink()).await;
+}
+
 /// The arguments that run `command`. Without `pipefail`, `pg_dump | gzip` would always succeed.
-pub(super) fn arguments(command: &str) -> Vec<String> {
+fn arguments(command: &str) -> Vec<String> {
     match command.contains('|') {
         true => ["/bin/sh", "-c", WITH_PIPEFAIL, "sh", command].map(str::to_owned).into(),
         false => ["/bin/sh", "-c", command].map(str::to_owned).into(),

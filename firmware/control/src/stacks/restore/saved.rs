@@ -7,7 +7,10 @@ use bramble_api_types::{
     stack_backup::{StackBackup, StackManifest},
     stack_restore::StackRestore,
 };
-use bramble_cluster::{Digest, NodeId, NodeState, OffsiteRepository};
+use bramble_cluster::{
+    BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, ClusterState, Digest, NodeId, NodeState,
+    OffsiteRepository,
+};
 use tokio::io::AsyncRead;
 use tokio_util::io::StreamReader;
 
@@ -122,6 +125,28 @@ async fn open_offsite(
     let (origin, repository) = (backup.origin.clone(), Some(backup.repository.clone()));
     let saved = SavedStack { origin, spec, external, volumes, single_files, repository, warnings };
     Ok((saved, Images::Offsite(backup)))
+}
+
+impl SavedStack {
+    /// A mistake in a restore command shows only in a restore, so a correction must apply to the
+    /// earlier backups of the same backup command.
+    pub(super) fn use_current_restore_commands(&mut self, state: &ClusterState) {
+        for service in &mut self.spec.services {
+            let Some(current) = state.service_by_name(&service.name) else { continue };
+            let (current, saved) = (&current.spec.labels, &mut service.labels);
+            if current.get(BACKUP_COMMAND_LABEL) == saved.get(BACKUP_COMMAND_LABEL)
+                && let Some(new) = current.get(BACKUP_RESTORE_LABEL).filter(|new| !new.is_empty())
+                && let Some(old) = saved.get_mut(BACKUP_RESTORE_LABEL).filter(|old| *old != new)
+            {
+                old.clone_from(new);
+                self.warnings.push(format!(
+                    "{} keeps its current {BACKUP_RESTORE_LABEL}, which differs from the one in \
+                     the restored Compose files",
+                    service.name
+                ));
+            }
+        }
+    }
 }
 
 impl Images {

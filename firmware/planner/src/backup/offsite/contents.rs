@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use bramble_cluster::{BACKUP_EXCLUDE_LABEL, BackupTarget, ClusterState, Slot, Volume};
+use bramble_cluster::{BackupTarget, ClusterState, Slot, Volume};
 
 use crate::backup::{
-    capture::{Group, groups, has_data, is_listed, is_readable, is_same, mounts},
+    capture::{Group, groups, has_data, is_excluded, is_readable, is_same, mounts},
     rules::targets,
 };
 
@@ -19,7 +19,7 @@ pub fn contents<'a>(state: &'a ClusterState, excluded: &BTreeSet<String>) -> Vec
         let is_included = match mounts(state, volume).next() {
             None => !volume.copy.is_path() && !targets.iter().any(is_target),
             Some(_) => mounts(state, volume)
-                .any(|(service, _, source)| !is_listed(service, BACKUP_EXCLUDE_LABEL, &source)),
+                .any(|(service, slot, source)| !is_excluded(state, service, slot, &source)),
         };
         is_included && has_data(state, volume) && !excluded.iter().any(|entry| is_same(entry, name))
     };

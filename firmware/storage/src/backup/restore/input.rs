@@ -16,6 +16,7 @@ use tokio_util::{io::SyncIoBridge, sync::CancellationToken};
 use super::DUMP;
 use crate::backup::{
     context::on_thread,
+    dump_contents::holds_no_data,
     error::{BackupError, Result, cannot},
     offsite::{DUMP_FILE, Form, Restic, ResticSetup, SavedVolume, extract},
     spool::copy_within_reserve,
@@ -85,14 +86,15 @@ async fn write_stream(
     staging: Replacement,
 ) -> Result<Vec<String>> {
     let (is_dump, is_path) = (part.source.is_dump(), part.name.starts_with('/'));
+    let replaces_data = part.existing.is_some();
     let input = Cancellable(input, CancellationToken::new());
     let _cancel = input.1.clone().drop_guard();
     on_thread(move || {
         if is_dump {
             let received =
                 File::create(staging.file(DUMP)).and_then(|file| copy_within_reserve(input, &file));
-            let file = received.and_then(|_| File::open(staging.file(DUMP)));
-            return verify(file.map_err(cannot("receive the dump"))?).map(|()| Vec::new());
+            received.map_err(cannot("receive the dump"))?;
+            return check_dump(&staging.file(DUMP), replaces_data);
         }
         let may_be_file = is_path && !staging.target().is_dir();
         if may_be_file {
@@ -147,6 +149,18 @@ fn not_unpacked(error: FilesError) -> BackupError {
         error => chain(error),
     };
     BackupError::Invalid(format!("invalid backup: {reason}; nothing was changed"))
+}
+
+/// Earlier releases stored dumps without tables. One may fill a new volume, but replaces no data.
+fn check_dump(path: &Path, replaces_data: bool) -> Result<Vec<String>> {
+    let open = || File::open(path).map_err(cannot("read the dump"));
+    verify(open()?)?;
+    match holds_no_data(open()?).then_some("the dump contains no table") {
+        Some(problem) if replaces_data => Err(BackupError::Invalid(format!(
+            "{problem}: choose another backup; nothing was changed"
+        ))),
+        problem => Ok(Vec::from_iter(problem.map(str::to_owned))),
+    }
 }
 
 /// Reads a dump to its end. Its format is the application's, so this can check only that it is not

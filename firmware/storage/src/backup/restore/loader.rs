@@ -5,7 +5,7 @@
 
 use std::{fs::File, io, time::Duration};
 
-use bramble_cluster::{Mount, MountKind, operation::RestoreSource};
+use bramble_cluster::{BACKUP_RESTORE_LABEL, Mount, MountKind, operation::RestoreSource};
 use bramble_images::decompressed;
 use bramble_planner::operation::dump::{Diagnostic, diagnose};
 use tokio::{
@@ -23,6 +23,7 @@ use crate::{
     backup::{
         context::on_thread,
         error::{BackupError, Result, cannot},
+        shell::drain,
     },
     tree_copy,
 };
@@ -40,6 +41,8 @@ const SETTLE_TIME: Duration = Duration::from_secs(3);
 const PROBE_BYTES: u64 = 1 << 20;
 /// A child process may keep standard error open after the command has exited.
 const STDERR_TIMEOUT: Duration = Duration::from_secs(5);
+/// The exit status of a shell that cannot find a program.
+const NOT_FOUND_STATUS: i32 = 127;
 const LINE_BYTES: u64 = 4_096;
 const LINES_SHOWN: usize = 5;
 
@@ -125,6 +128,13 @@ impl Loader {
         let result = match code? {
             0 if !has_failed => return fed.map(|_| [harmless, others].concat()),
             0 => "reported errors".to_owned(),
+            NOT_FOUND_STATUS => {
+                return Err(BackupError::Invalid(format!(
+                    "the restore command was not found: {}; correct {BACKUP_RESTORE_LABEL}, deploy \
+                     it, and restore again",
+                    others.join("; ")
+                )));
+            }
             code => format!("exited with status {code}"),
         };
         let shown = if errors.is_empty() { [harmless, others].concat() } else { errors };
@@ -174,11 +184,12 @@ impl StagedVolume {
         for volume in &filled {
             volume.reset(starts_empty).await?;
         }
-        let messages = self.run_loader(loader, all, dump).await.map_err(|error| {
-            let advice = "; if the current data is in the way, add --empty";
-            let advice = if self.part.existing.is_some() && !starts_empty { advice } else { "" };
-            BackupError::Conflict(format!("{error}{advice}"))
-        })?;
+        let advice = match self.part.existing.is_some() && !starts_empty {
+            true => "; if the current data is in the way, add --empty",
+            false => "",
+        };
+        let messages =
+            self.run_loader(loader, all, dump).await.map_err(|error| explained(error, advice))?;
         for volume in filled {
             let labels = volume.part.labels.clone();
             let written = volume.on_disk("write the restored files", move |staging| {
@@ -202,12 +213,12 @@ impl StagedVolume {
             (idle.spec.config.cmd, idle.spec.stop_grace_period) = (None, Some(Duration::ZERO));
             sandbox = Sandbox::start(&self.backups, &idle, all)
                 .await
-                .map_err(|error| explained(&error, &exit))?;
+                .map_err(|error| explained(error, &exit))?;
         }
         // restic returns what the backup command wrote, so any compression is the command's own.
         let is_raw = matches!(self.part.source, RestoreSource::Offsite { .. });
         let loaded =
-            loader.feed(&sandbox, dump, is_raw).await.map_err(|error| explained(&error, &exit));
+            loader.feed(&sandbox, dump, is_raw).await.map_err(|error| explained(error, &exit));
         let stopped = sandbox.stop(loaded.is_ok()).await;
         loaded.and_then(|messages| stopped.map(|()| messages))
     }
@@ -230,11 +241,10 @@ impl StagedVolume {
     }
 }
 
-fn explained(error: &BackupError, exit: &str) -> BackupError {
-    BackupError::Conflict(format!("{error}{exit}"))
-}
-
-async fn drain(mut stream: pipe::Receiver) {
-    // The exit status tells whether the command worked.
-    let _ = copy(&mut stream, &mut sink()).await;
+/// Adds a possible cause, unless the command itself is invalid.
+fn explained(error: BackupError, cause: &str) -> BackupError {
+    match error {
+        BackupError::Invalid(_) => error,
+        _ => BackupError::Conflict(format!("{error}{cause}")),
+    }
 }

@@ -10,11 +10,9 @@ use bramble_cluster::{
     CONTENT_ROOT, Digest, Labels, Mount, MountKind, Propagation, SUBPATH_LABEL, has_shared_options,
     plain_options,
 };
-use bramble_containers::{
-    ContainerFile, ExecIo, ExecRequest, LogQuery, RunningExec, prepare_subpath,
-};
+use bramble_containers::{ContainerFile, LogQuery, prepare_subpath};
 use bramble_workload::{EffectiveSpec, HostConfig, Workload};
-use tokio::{net::unix::pipe, time::sleep};
+use tokio::time::sleep;
 
 use super::StagedVolume;
 use crate::backup::{
@@ -106,16 +104,8 @@ impl Sandbox {
         lines.join(" ")
     }
 
-    /// Starts a shell command, and returns its standard streams.
-    pub(super) async fn exec(
-        &self,
-        command: &str,
-    ) -> Result<(RunningExec, pipe::Sender, pipe::Receiver, pipe::Receiver)> {
-        let command = shell::arguments(command);
-        let request = ExecRequest { command, ..ExecRequest::default() };
-        let (io, stdin, stdout, stderr) = ExecIo::piped().map_err(cannot("create pipes"))?;
-        let exec = self.container.engine.keeper().exec(self.container.id, request, io).await;
-        Ok((exec.map_err(cannot("start the command in the container"))?, stdin, stdout, stderr))
+    pub(super) async fn exec(&self, command: &str) -> Result<shell::PipedExec> {
+        shell::exec(&self.container.engine, self.container.id, command).await
     }
 
     /// Returns once nothing writes to the staged files.
