@@ -81,6 +81,11 @@ fn the_command_in_a_plan_carries_the_data_over() {
         "curl -s --unix-socket ${DOCKER_HOST#unix://} localhost/bramble/stacks/b/rollback-plan";
     assert!(project.run(curl).contains("returns to b_data, without the later writes to b_other"));
 
+    compose(&project, "sql", "volumes: ['data:/data']");
+    let plan = |stack| project.run(&format!("bramble stack deploy {stack} --dry-run 2>&1"));
+    assert!(plan("b").contains("lack the latest writes to b_other"));
+    assert!(plan("c").contains("Only if this is stack a under a new name"));
+
     compose(&project, "web", "volumes: []");
     project.run("bramble stack deploy b --prune");
     project.await_output("bramble volume rm b_other && echo removed", "removed");

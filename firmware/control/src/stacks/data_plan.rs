@@ -8,15 +8,15 @@ use std::{
 use bramble_cluster::{
     ClusterState, DIRECTORY_LABEL, MountedData, ServiceMode, Slot, StackDeployment, Volume,
 };
-use bramble_planner::volumes::changes::{MountChange, data_of, mount_changes};
+use bramble_planner::volumes::changes::{MountChange, Origin, data_of, mount_changes};
 
 use crate::{
     Control, ControlError,
     volume_survey::{Query, Survey},
 };
 
-/// Names each mount that loses its data, with the command that carries the data over. For a
-/// rollback, also names those that return to a volume with older files.
+/// Names each mount that loses its data, with the command that carries the data over, and
+/// each that switches to a volume with other files.
 pub(super) async fn warnings(
     control: &Control,
     state: &ClusterState,
@@ -111,7 +111,7 @@ impl Inventory<'_> {
     }
 
     fn describe(&self, change: &MountChange<'_>) -> Option<String> {
-        let MountChange { service, target, old, old_subpath, new } = change;
+        let MountChange { service, target, old, old_subpath, new, origin } = change;
         if !self.may_have_files(old) {
             return None;
         }
@@ -134,7 +134,12 @@ impl Inventory<'_> {
             ));
         }
         if has_files && (is_whole || new.subpath.is_empty()) {
-            return None;
+            return (*origin == Origin::Current).then(|| {
+                format!(
+                    "{service}: {target} switches to the files that are already in {destination}. \
+                 Unless you have just copied them, they lack the latest writes to {source}"
+                )
+            });
         }
         let condition = if has_files || new.device.is_some() { "may be" } else { "starts" };
         let moment = match is_plain(new) {
@@ -142,8 +147,15 @@ impl Inventory<'_> {
             true if is_whole || new.subpath.is_empty() => "",
             true => "before this deployment, ",
         };
+        let earlier = match origin {
+            Origin::OtherStack(other) => format!(
+                ", which is right for a new application. Only if this is stack {other} under a new \
+                 name, its"
+            ),
+            Origin::Current | Origin::Removed => ", and the earlier".to_owned(),
+        };
         Some(format!(
-            "{service}: {target} {condition} empty in {destination}, and the earlier data stays in \
+            "{service}: {target} {condition} empty in {destination}{earlier} data stays in \
              {source}. To carry it over, {moment}run `{}` and then deploy",
             self.commands(change, new).join(" && ")
         ))

@@ -4,7 +4,10 @@
 //! is compared with the services that the deployment drops, and then with the catalog, which
 //! remembers the users of a volume after they are removed.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use bramble_cluster::{
     ClusterState, MountedData, Service, ServiceId, ServiceMode, ServiceSpec, Slot, StackDeployment,
@@ -25,6 +28,19 @@ pub struct MountChange<'a> {
     pub old_subpath: &'a str,
     /// The data that is mounted there now, if any.
     pub new: Option<MountedData<'a>>,
+    /// How certain it is that the files are this service's.
+    pub origin: Origin<'a>,
+}
+
+/// What connects earlier data to a deployed service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin<'a> {
+    /// The stack mounts it there now.
+    Current,
+    /// A removed service of the stack used it.
+    Removed,
+    /// A similar service of this other stack used it, so the stack may have been renamed.
+    OtherStack(&'a str),
 }
 
 /// The data that the slots of a service mount. Read-only binds hold nothing that it wrote.
@@ -64,9 +80,9 @@ pub fn mount_changes<'a>(
                 Some(previous) => Vec::from_iter(search.replaced(previous, *slot, new)),
                 None => search.inherited(spec, *slot, new),
             };
-            changes.extend(sources.into_iter().map(|(old, old_subpath)| {
+            changes.extend(sources.into_iter().map(|(old, old_subpath, origin)| {
                 let target = &new.mount.target;
-                MountChange { service, target, old, old_subpath, new: Some(new.clone()) }
+                MountChange { service, target, old, old_subpath, new: Some(new.clone()), origin }
             }));
         }
         let earlier = previous.into_iter().flat_map(|previous| data_of(state, *id, &previous.spec));
@@ -79,6 +95,7 @@ pub fn mount_changes<'a>(
                     old: old.name,
                     old_subpath,
                     new: None,
+                    origin: Origin::Current,
                 });
             }
         }
@@ -87,7 +104,7 @@ pub fn mount_changes<'a>(
 }
 
 /// A volume or bind source, and a path in it.
-type Source<'a> = (String, &'a str);
+type Source<'a> = (String, &'a str, Origin<'a>);
 
 struct Search<'a> {
     state: &'a ClusterState,
@@ -112,7 +129,7 @@ impl<'a> Search<'a> {
         let is_on_device = copies.all(|volume| volume.copy.is_mount);
         let location = old.device.as_ref().filter(|_| is_on_device).unwrap_or(&old.name);
         let is_same = old.name == new.name || location == new.device.as_ref().unwrap_or(&new.name);
-        (!is_same || old.subpath != new.subpath).then_some((old.name, old.subpath))
+        (!is_same || old.subpath != new.subpath).then_some((old.name, old.subpath, Origin::Current))
     }
 
     /// The data that a new service would have had under an earlier name.
@@ -122,39 +139,47 @@ impl<'a> Search<'a> {
             .services_of(&self.deployment.name)
             .filter(|service| self.deployment.services.iter().all(|(id, _)| *id != service.id));
         let replaced = dropped.filter_map(|service| self.replaced(service, slot, new));
-        let found: Vec<_> = replaced.filter(|(name, _)| !self.kept.contains(name)).collect();
+        let found: Vec<_> = replaced.filter(|(name, ..)| !self.kept.contains(name)).collect();
         if !found.is_empty() || new.device.is_some() || new.name.starts_with('/') {
             return found;
         }
         let volumes = self.state.volumes().all().values();
-        let left = volumes.filter(|volume| {
-            let (name, mut users) = (&volume.copy.name, volume.users.iter());
-            !(volume.is_superseded || self.kept.contains(name))
-                && users.any(|user| {
-                    user.slot == slot
-                        && self.is_predecessor((&user.service, name), (spec, &new.name))
-                })
-        });
-        let names: BTreeSet<_> = left.map(|volume| volume.copy.name.clone()).collect();
-        names.into_iter().map(|name| (name, new.subpath)).collect()
+        let mut left = BTreeMap::new();
+        for volume in volumes
+            .filter(|volume| !(volume.is_superseded || self.kept.contains(&volume.copy.name)))
+        {
+            let (name, users) = (&volume.copy.name, volume.users.iter());
+            let origins = users
+                .filter(|user| user.slot == slot)
+                .filter_map(|user| self.origin((&user.service, name), (spec, &new.name)));
+            left.extend(origins.map(|origin| (name.clone(), origin)));
+        }
+        left.into_iter().map(|(name, origin)| (name, new.subpath, origin)).collect()
     }
 
-    /// Whether a service and its volume differ from a new pair by one rename.
-    fn is_predecessor(&self, (user, old): (&str, &str), (spec, new): (&ServiceSpec, &str)) -> bool {
+    /// `None` unless a service and its volume differ from a new pair by one rename.
+    fn origin(
+        &self,
+        (user, old): (&'a str, &str),
+        (spec, new): (&ServiceSpec, &str),
+    ) -> Option<Origin<'a>> {
         let stack = self.deployment.name.as_str();
         let has_same_rest = |old_prefix: &str, new_prefix: &str| {
             old.strip_prefix(old_prefix)
                 .is_some_and(|rest| new.strip_prefix(new_prefix) == Some(rest))
         };
         let old_stack = spec.name.strip_prefix(stack).and_then(|key| user.strip_suffix(key));
-        let is_renamed_stack = old_stack.is_some_and(|old_stack| has_same_rest(old_stack, stack));
+        // A stack that is already deployed is not being renamed.
+        let is_new = self.state.services_of(stack).next().is_none();
+        let other_stack = old_stack
+            .filter(|old_stack| is_new && has_same_rest(old_stack, stack))
+            .map(Origin::OtherStack);
+        let is_renamed_service =
+            user.starts_with(&format!("{stack}_")) && has_same_rest(user, &spec.name);
         match self.state.service_by_name(user) {
-            Some(running) => is_renamed_stack && has_same_repository(&running.spec, spec),
-            None => {
-                let is_renamed_service =
-                    user.starts_with(&format!("{stack}_")) && has_same_rest(user, &spec.name);
-                user == spec.name || is_renamed_stack || is_renamed_service
-            }
+            Some(running) => other_stack.filter(|_| has_same_repository(&running.spec, spec)),
+            None if user == spec.name || is_renamed_service => Some(Origin::Removed),
+            None => other_stack,
         }
     }
 }
