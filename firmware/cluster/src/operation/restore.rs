@@ -1,12 +1,12 @@
 //! What a restore writes, where it reads it from, and how far each volume is.
 
-use std::path::Path;
+use std::{collections::BTreeMap, path::Path};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BackupKind, BackupName, Labels, NodeId, OffsiteRepository, Slot, StackDeployment, VolumeCopy,
-    VolumeId,
+    BackupKind, BackupName, Digest, Labels, NodeId, OffsiteRepository, Slot, StackDeployment,
+    VolumeCopy, VolumeId,
 };
 
 /// The replacement of an application's data, and optionally of its definition.
@@ -24,6 +24,8 @@ pub struct Restore {
     pub may_stop: bool,
     /// Whether dumps are loaded into empty volumes, instead of copies of the current ones.
     pub starts_empty: bool,
+    /// The images that were imported for the deployment, and the node that has each.
+    pub imported: BTreeMap<Digest, NodeId>,
 }
 
 /// The installation of an off-site backup's state and images in a blank cluster.

@@ -1,6 +1,7 @@
 //! The jobs that the leader gives to a volume's node. A job carries all that it needs, and continues
 //! if its leader is lost. The next leader's request waits for it and finds it done.
 
+mod images;
 mod loader;
 
 use std::{io::Read, sync::Arc};
@@ -151,6 +152,7 @@ impl Job {
         part: &RestorePart,
         volume: &StagedVolume,
     ) -> Result<Vec<String>, ControlError> {
+        Box::pin(images::copy(control, &self.work.imported)).await?;
         if let Some(loader) = &self.loader {
             // Fetches the images while the application still runs.
             loader.prepare(control).await?;

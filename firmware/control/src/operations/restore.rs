@@ -3,7 +3,8 @@
 use bramble_api_types::operation::{OperationStatus, VolumeRestore, VolumesRestore};
 pub use bramble_cluster::operation::{BackupForm, RestoreSource};
 use bramble_cluster::{
-    ClusterState, Feature, NodeId, OffsiteRepository, StackDeployment, VolumeId, operation::Restore,
+    ClusterState, Digest, Feature, NodeId, OffsiteRepository, StackDeployment, VolumeId,
+    operation::Restore,
 };
 pub use bramble_planner::operation::WantedVolume;
 use bramble_planner::operation::{Destination, RestorePlanner, applications};
@@ -20,6 +21,8 @@ pub struct RestoreRequest {
     pub volumes: Vec<WantedVolume>,
     /// A deployment that takes effect with all of them.
     pub deployment: Option<StackDeployment>,
+    /// The images that this node has imported for it.
+    pub imported: Vec<Digest>,
     /// The repository of the off-site sources.
     pub repository: Option<OffsiteRepository>,
     /// The node for new volumes; `None` chooses one.
@@ -39,8 +42,17 @@ pub async fn start(
     control: &Control,
     request: RestoreRequest,
 ) -> Result<OperationStatus, ControlError> {
-    let RestoreRequest { volumes, deployment, repository, node, may_stop, starts_empty, id, notes } =
-        request;
+    let RestoreRequest {
+        volumes,
+        deployment,
+        imported,
+        repository,
+        node,
+        may_stop,
+        starts_empty,
+        id,
+        notes,
+    } = request;
     let mut state = ClusterState::clone(&control.cluster.state());
     volumes.iter().try_for_each(|volume| state.check_volume_unlocked(&volume.name))?;
     let groups = match &deployment {
@@ -54,7 +66,9 @@ pub async fn start(
         None => applications(&state, volumes),
     };
     let (deployment, repository) = (deployment.map(Box::new), repository.map(Box::new));
-    let work = Restore { deployment, repository, may_stop, starts_empty, ..Restore::default() };
+    let imported = imported.into_iter().map(|image| (image, control.cluster.node)).collect();
+    let work =
+        Restore { deployment, imported, repository, may_stop, starts_empty, ..Restore::default() };
     let mut planner = RestorePlanner::new(&state, node);
     let operations: Result<Vec<_>, _> =
         groups.iter().map(|group| planner.plan(group, work.clone())).collect();

@@ -47,7 +47,7 @@ pub async fn start(
     let (_, after, _) = plan(&control, name, &saved, &request).await?;
     let work = Restore { may_stop: request.overwrite, ..Restore::default() };
     RestorePlanner::new(&after, node).plan(&saved.volumes, work).map_err(ControlError::Conflict)?;
-    images.import_missing(&control, &events).await?;
+    let imported = images.import_missing(&control, &events).await?;
     drop(images);
     stored::require_images(&control, &saved.spec).await.map_err(|error| {
         ControlError::Conflict(format!(
@@ -66,6 +66,7 @@ pub async fn start(
     let request = RestoreRequest {
         volumes: saved.volumes,
         deployment: Some(deployment),
+        imported,
         repository: saved.repository,
         node,
         may_stop: request.overwrite,

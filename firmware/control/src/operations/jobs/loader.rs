@@ -12,10 +12,8 @@ use bramble_storage::backup::Loader;
 use bramble_workload::EffectiveSpec;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Control, ControlError,
-    images::{bring, pull},
-};
+use super::images::obtain;
+use crate::{Control, ControlError, images::pull};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct LoaderTask {
@@ -87,9 +85,4 @@ impl LoaderTask {
             .map_err(|error| ControlError::Unavailable(format!("cannot pull {name}: {error}")))?
             .digest)
     }
-}
-
-/// Whether this node has an image, or could copy it from another.
-async fn obtain(control: &Control, image: Digest) -> bool {
-    control.images.find(image).is_some() || bring(control, &image.to_string()).await.is_some()
 }

@@ -150,17 +150,19 @@ impl SavedStack {
 }
 
 impl Images {
-    /// Imports the images that no running node has.
+    /// Imports the images that no running node has, and returns them.
     pub(super) async fn import_missing(
         &self,
         control: &Arc<Control>,
         events: &Events,
-    ) -> Result<(), ControlError> {
+    ) -> Result<Vec<Digest>, ControlError> {
+        let mut imported = Vec::new();
         match self {
             Self::Stored(backup) => {
                 for image in &backup.contents.images {
                     if !image.digest.parse().is_ok_and(|digest| is_available(control, digest)) {
                         let (image, chunks) = stack::open_image(control, backup, image).await?;
+                        imported.push(image.digest);
                         import(control, image, StreamReader::new(chunks), events).await?;
                     }
                 }
@@ -168,12 +170,13 @@ impl Images {
             Self::Offsite(backup) => {
                 for (image, snapshot) in backup.images() {
                     if !is_available(control, image.digest) {
+                        imported.push(image.digest);
                         import(control, image, backup.open_image(&snapshot).await?, events).await?;
                     }
                 }
             }
         }
-        Ok(())
+        Ok(imported)
     }
 }
 
