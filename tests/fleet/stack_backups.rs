@@ -23,7 +23,7 @@ services:
       placement: {constraints: [node.hostname==DATABASE_NODE]}
       labels:
         <<: *schedule
-        bramble.backup.command: "while test -e /db/hang; do sleep 1; done; sleep 1; echo; cat /db/rows; sleep 1"
+        bramble.backup.command: "while test -e /db/hang; do sleep 1; done | cat; sleep 1; echo; cat /db/rows; sleep 1"
         bramble.backup.restore: "tail -n +2 > /db/rows"
         bramble.backup.timeout: 8s
   app:
@@ -123,6 +123,7 @@ fn rows_and_files_on_two_nodes_agree_and_only_complete_backups_are_listed() {
     shop.set_hanging(true);
     project.refused("bramble stack backup shop", "wrote nothing for 8s");
     shop.await_progress();
+    project.await_output("echo left: $(bramble exec shop_db ps | grep -c ' cat$')", "left: 0");
     shop.set_hanging(false);
     let newest = || project.run("bramble stack backups shop -q | head -1");
     assert_eq!(newest(), first);

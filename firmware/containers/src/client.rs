@@ -357,7 +357,7 @@ impl Keeper {
         exec::start(&self.shared, id.into(), request, io).await
     }
 
-    /// Sends a signal to an exec.
+    /// Sends a signal to an exec and its process group.
     pub async fn signal_exec(&self, exec: ExecId, signal: i32) -> Result<(), CallError> {
         self.shared.call(Request::SignalExec { exec, signal }, Vec::new()).await.map(|_| ())
     }

@@ -65,8 +65,13 @@ impl State {
         if !(1..=libc::SIGRTMAX()).contains(&signal) {
             return Err(Refusal::Malformed { reason: format!("invalid signal: {signal}") });
         }
-        // SAFETY: signals a child that has not been reaped, so its PID cannot have been reused.
-        unsafe { libc::kill(pid.as_raw(), signal) };
+        // An exec leads its own process group once it has started.
+        for target in [-pid.as_raw(), pid.as_raw()] {
+            // SAFETY: signals a child that has not been reaped, so its PID cannot have been reused.
+            if unsafe { libc::kill(target, signal) } == 0 {
+                break;
+            }
+        }
         Ok(Answer::Done)
     }
 
