@@ -75,6 +75,7 @@ impl Restore {
         if wait.detach {
             return print(&format!("{id}\n"));
         }
+        eprintln!("started operation {id:.12}; it continues if this command is interrupted");
         operation::follow(client, &id).await?;
         print(&format!("Restored {name}\n"))?;
         converge(client, name, wait).await.context("the stack was restored, but it is not running")
