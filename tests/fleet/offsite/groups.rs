@@ -43,6 +43,7 @@ fn a_hanging_application_keeps_its_previous_set_and_is_retried_alone() {
     assert_eq!(tasks, "1", "a restart would leave a file without a row");
     project.run("docker service scale -d shop_app=0");
     project.run("bramble offsite restore --volume shop_rows --volume shop_photos --overwrite");
+    assert_eq!(project.lab.running(1, "shop_app"), [0; 0]);
     let count = |file| project.run(&format!("wc -l < ../{file}")).parse::<u64>().unwrap();
     let rows = count("1/data/volumes/shop_rows/data/rows");
     let files = count("2/data/volumes/shop_photos/data/list");
