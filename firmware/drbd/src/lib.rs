@@ -29,6 +29,7 @@ mod status;
 
 pub use self::{
     error::{DriverError, Unavailable},
+    file_system::Usage,
     image::{Content, MAX_BYTES, MIN_BYTES},
     kernel::probe,
     link::Link,
