@@ -94,3 +94,14 @@ fn the_command_in_a_plan_carries_the_data_over() {
     assert_data("b_sql");
     project.refused("bramble volume clone b_data b_other", "--overwrite");
 }
+
+#[test]
+fn a_plan_carries_over_the_files_that_a_nested_mount_would_hide() {
+    let project = Project::new(1);
+    compose(&project, "db", "volumes: ['data:/data']");
+    project.run("bramble stack deploy a && bramble exec a_db sh -c 'mkdir /data/sub; echo 1 >/data/sub/row'");
+    compose(&project, "db", "volumes: ['data:/data', './sub:/data/sub']");
+    carry_over(&project, "bramble stack deploy a --dry-run");
+    project.run("bramble stack deploy a");
+    assert_eq!(project.run("bramble exec a_db cat /data/sub/row"), "1");
+}

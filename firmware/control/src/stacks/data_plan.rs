@@ -152,6 +152,7 @@ impl Inventory<'_> {
                 ", which is right for a new application. Only if this is stack {other} under a new \
                  name, its"
             ),
+            Origin::Parent => ", and any earlier".to_owned(),
             Origin::Current | Origin::Removed => ", and the earlier".to_owned(),
         };
         Some(format!(
@@ -192,13 +193,13 @@ fn clone_commands(change: &MountChange<'_>, new: &MountedData<'_>) -> Vec<String
     if change.old_subpath == new.subpath {
         return vec![clone(old, &new.name) + &options];
     }
-    for (option, path) in [("from", change.old_subpath), ("to", new.subpath)] {
+    for (option, path) in [("from", change.old_subpath.as_str()), ("to", new.subpath)] {
         if !path.is_empty() {
             options = format!("{options} --{option}-path {}", quote(path));
         }
     }
     // A bind mount can only be read whole, and a directory cannot be copied into itself.
-    let is_nested = *old == new.name && Path::new(new.subpath).starts_with(change.old_subpath);
+    let is_nested = *old == new.name && Path::new(new.subpath).starts_with(&change.old_subpath);
     if old.starts_with('/') || is_nested {
         let copy = format!("{}.previous", new.name);
         return vec![clone(old, &copy), clone(&copy, &new.name) + &options];

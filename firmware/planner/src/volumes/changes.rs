@@ -25,7 +25,7 @@ pub struct MountChange<'a> {
     /// The volume or bind source that has the files.
     pub old: String,
     /// Their path in that volume; empty for all of it.
-    pub old_subpath: &'a str,
+    pub old_subpath: String,
     /// The data that is mounted there now, if any.
     pub new: Option<MountedData<'a>>,
     /// How certain it is that the files are this service's.
@@ -37,6 +37,8 @@ pub struct MountChange<'a> {
 pub enum Origin<'a> {
     /// The stack mounts it there now.
     Current,
+    /// The service mounts a directory above it, which may have files at that path.
+    Parent,
     /// A removed service of the stack used it.
     Removed,
     /// A similar service of this other stack used it, so the stack may have been renamed.
@@ -77,7 +79,9 @@ pub fn mount_changes<'a>(
         let current = data_of(state, *id, spec);
         for (slot, new) in &current {
             let sources = match previous {
-                Some(previous) => Vec::from_iter(search.replaced(previous, *slot, new)),
+                Some(previous) => Vec::from_iter(
+                    search.replaced(previous, *slot, new).or_else(|| hidden(previous, *slot, new)),
+                ),
                 None => search.inherited(spec, *slot, new),
             };
             changes.extend(sources.into_iter().map(|(old, old_subpath, origin)| {
@@ -88,7 +92,7 @@ pub fn mount_changes<'a>(
         let earlier = previous.into_iter().flat_map(|previous| data_of(state, *id, &previous.spec));
         for (_, old) in earlier {
             if !spec.mounted_data(*id, Slot::Replica(1)).any(|new| has_same_target(&new, &old)) {
-                let (target, old_subpath) = (&old.mount.target, old.subpath);
+                let (target, old_subpath) = (&old.mount.target, old.subpath.to_owned());
                 changes.push(MountChange {
                     service,
                     target,
@@ -104,7 +108,7 @@ pub fn mount_changes<'a>(
 }
 
 /// A volume or bind source, and a path in it.
-type Source<'a> = (String, &'a str, Origin<'a>);
+type Source<'a> = (String, String, Origin<'a>);
 
 struct Search<'a> {
     state: &'a ClusterState,
@@ -129,7 +133,8 @@ impl<'a> Search<'a> {
         let is_on_device = copies.all(|volume| volume.copy.is_mount);
         let location = old.device.as_ref().filter(|_| is_on_device).unwrap_or(&old.name);
         let is_same = old.name == new.name || location == new.device.as_ref().unwrap_or(&new.name);
-        (!is_same || old.subpath != new.subpath).then_some((old.name, old.subpath, Origin::Current))
+        (!is_same || old.subpath != new.subpath)
+            .then(|| (old.name, old.subpath.to_owned(), Origin::Current))
     }
 
     /// The data that a new service would have had under an earlier name.
@@ -154,7 +159,7 @@ impl<'a> Search<'a> {
                 .filter_map(|user| self.origin((&user.service, name), (spec, &new.name)));
             left.extend(origins.map(|origin| (name.clone(), origin)));
         }
-        left.into_iter().map(|(name, origin)| (name, new.subpath, origin)).collect()
+        left.into_iter().map(|(name, origin)| (name, new.subpath.to_owned(), origin)).collect()
     }
 
     /// `None` unless a service and its volume differ from a new pair by one rename.
@@ -182,6 +187,20 @@ impl<'a> Search<'a> {
             None => other_stack,
         }
     }
+}
+
+/// The part of a service's data that a new, writable mount inside it hides.
+fn hidden<'a>(service: &Service, slot: Slot, new: &MountedData<'_>) -> Option<Source<'a>> {
+    let target = Path::new(&new.mount.target);
+    let above = service
+        .spec
+        .mounted_data(service.id, slot)
+        .filter(|old| target.starts_with(&old.mount.target));
+    let old = above.max_by_key(|old| old.mount.target.len())?;
+    let subpath = Path::new(old.subpath).join(target.strip_prefix(&old.mount.target).ok()?);
+    let is_same = Path::new(&old.name).join(&subpath) == Path::new(&new.name).join(new.subpath);
+    (!is_same && !has_same_target(&old, new) && !new.mount.is_read_only)
+        .then(|| (old.name, subpath.to_string_lossy().into_owned(), Origin::Parent))
 }
 
 fn has_same_target(one: &MountedData<'_>, other: &MountedData<'_>) -> bool {
