@@ -109,15 +109,27 @@ fn release_fixed_addresses(view: &View<'_>, group: &Group<'_>, draft: &mut Draft
     }
 }
 
+/// The lost tasks of a removed service would keep its networks from being removed.
+fn release_networks(view: &View<'_>, node: NodeId, draft: &mut Draft<'_>) {
+    let attached = view.state.tasks_on(node).filter(|task| !task.addresses.is_empty());
+    for task in attached.filter(|task| view.state.service(task.service).is_none()) {
+        if task.is_alive() && task.spec.fixed_addresses.is_empty() && view.is_lost(task, draft) {
+            let message = "its node is down, and its service was removed".to_owned();
+            draft.command(Command::OrphanTask { id: task.id, message });
+        }
+    }
+}
+
 /// Orphans the containers of nodes that have been down too long to be expected back.
 fn orphan_lost(view: &View<'_>, draft: &mut Draft<'_>) {
     for board in &view.boards {
         let status = &board.node.status;
         // A node found down just now is judged again with the next plan.
-        if board.state != NodeState::Down
-            || status.state != NodeState::Down
-            || !draft.is_due(status.since + ORPHAN_AFTER)
-        {
+        if board.state != NodeState::Down || status.state != NodeState::Down {
+            continue;
+        }
+        if !draft.is_due(status.since + ORPHAN_AFTER) {
+            release_networks(view, board.id, draft);
             continue;
         }
         let guests = view.state.guests().values().filter(|guest| guest.node == board.node.id);

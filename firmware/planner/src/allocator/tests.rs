@@ -356,6 +356,19 @@ fn a_fixed_address_is_kept_from_others_and_follows_a_failover() {
 }
 
 #[test]
+fn a_removed_service_frees_its_network_although_a_node_is_down() {
+    let mut world = World::new(3);
+    create(&mut world, 1, "back", None);
+    let id = world.create(on("web", 3, &["back"]));
+    world.live();
+    world.lose(2);
+    world.live_for(std::time::Duration::from_secs(5));
+    world.apply(vec![Command::RemoveService { id }]);
+    world.live();
+    assert!(world.state.tasks().values().all(|task| !task.is_alive()));
+}
+
+#[test]
 fn ranges_avoid_the_lan_and_an_existing_cluster_keeps_its_own() {
     for (lan, existing, expected) in [
         ("192.168.1.0/24", Some("10.0.0.0/16"), ["10.0.0.0/16", "10.1.0.0/24"]),
