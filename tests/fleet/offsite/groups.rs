@@ -42,10 +42,19 @@ fn a_hanging_application_keeps_its_previous_set_and_is_retried_alone() {
     let tasks = project.run("docker service ps -q shop_app | wc -l");
     assert_eq!(tasks, "1", "a restart would leave a file without a row");
     project.run("docker service scale -d shop_app=0");
-    project.run("bramble offsite restore --volume shop_rows --volume shop_photos --overwrite");
-    assert_eq!(project.lab.running(1, "shop_app"), [0; 0]);
+    project.lab.wait("the application stops", || {
+        project.lab.docker(2, &["ps", "-qf", "name=shop_app"]).trim().is_empty()
+    });
     let count = |file| project.run(&format!("wc -l < ../{file}")).parse::<u64>().unwrap();
-    let rows = count("1/data/volumes/shop_rows/data/rows");
-    let files = count("2/data/volumes/shop_photos/data/list");
-    assert!(rows > 0 && (rows..=rows + 1).contains(&files), "{rows} rows and {files} files");
+    let assert_consistent = |moment: &str| {
+        let rows = count("1/data/volumes/shop_rows/data/rows");
+        let files = count("2/data/volumes/shop_photos/data/list");
+        assert!(
+            rows > 0 && (rows..=rows + 1).contains(&files),
+            "{moment}: {rows} rows and {files} files"
+        );
+    };
+    assert_consistent("the application itself");
+    project.run("bramble offsite restore --volume shop_rows --volume shop_photos --overwrite");
+    assert_consistent("after the restore");
 }
