@@ -74,11 +74,17 @@ fn damage_photo(card: &Path) {
     card.write_all_at(b"?", offset.unwrap()).unwrap();
 }
 
+/// A restore needs room for the old and the new files.
 fn fill(cluster: &mut Cluster) {
     println!("filling {UPLOADS}");
-    in_uploads(cluster, "fallocate -l 29M large");
-    cluster.wait("the volume grows", || cluster.status(1, UPLOADS)["Size"] == 168 << 20);
-    in_uploads(cluster, "fallocate -l 60M large && rm large");
+    let write = "dd if=/dev/urandom of=large bs=1M count=19 status=none && md5sum large";
+    let checksum = in_uploads(cluster, write);
+    cluster.bramble("stack backup app --to board1/backups:");
+    in_uploads(cluster, "echo changed >>large");
+    assert_eq!(cluster.status(1, UPLOADS)["Size"], 40 << 20);
+    cluster.bramble(&format!("volume restore {UPLOADS} --latest --stop"));
+    assert_eq!(cluster.status(1, UPLOADS)["Size"], 168 << 20);
+    assert_eq!(in_uploads(cluster, "md5sum large"), checksum);
     cluster.bramble(&format!("volume verify {UPLOADS}"));
 }
 
