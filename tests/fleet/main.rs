@@ -26,6 +26,7 @@ mod corruption;
 mod dashboard;
 mod database;
 mod diagnostics;
+mod disk_volumes;
 mod disks;
 mod dockerd;
 mod downloads;

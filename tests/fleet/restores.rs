@@ -1,6 +1,7 @@
 //! A restore takes effect whole or not at all.
 
 use crate::{
+    disk_volumes::LoopDisk,
     images,
     offsite::site::{REPOSITORY, Site},
     project::Project,
@@ -160,12 +161,10 @@ fn an_application_is_switched_together_after_a_crash_or_gets_its_data_back() {
 fn a_whole_disk_an_empty_bind_and_a_standalone_database_restore() {
     let (project, directory) = (Project::new(1), tempfile::tempdir().unwrap());
     let bind = directory.path().join("bind").display().to_string();
-    project.run(&format!("mkdir {bind} && truncate -s 32m disk && mkfs.ext4 -q disk"));
-    let device = project.run("losetup --find --show disk");
-    // The device is detached when its last user closes it.
-    let _open = std::fs::File::open(&device).unwrap();
+    let disk = LoopDisk::plug_in(&project, "disk");
+    let device = &disk.path;
     project.run(&format!(
-        "losetup --detach {device} && docker volume create -o type=ext4 -o device={device} disk && \
+        "mkdir {bind} && docker volume create -o type=ext4 -o device={device} disk && \
          bramble service create --name app --mount src=disk,dst=/disk \
          --mount type=bind,src={bind},dst=/bind busybox"
     ));

@@ -10,12 +10,17 @@ use std::{
 use bramble_cluster::{Labels, Medium, is_network_file_system};
 use rustix::fs::{major, minor};
 
-use crate::{Layout, board_paths::host_path, mount_table::MountTable};
+use crate::{
+    Layout,
+    board_paths::host_path,
+    mount_table::MountTable,
+    volumes::disk::{self, Location},
+};
 
 const MEMORY_FILE_SYSTEMS: [&str; 4] = ["tmpfs", "ramfs", "rootfs", "devtmpfs"];
 
 /// The medium of a volume with these driver options. Blocks.
-pub fn medium_of_volume(layout: &Layout, options: &Labels) -> Medium {
+pub fn medium_of_volume(layout: &Layout, name: &str, options: &Labels) -> Medium {
     let option = |name: &str| options.get(name).map_or("", String::as_str);
     let (kind, device, mut flags) = (option("type"), option("device"), option("o").split(','));
     if options.is_empty() {
@@ -35,8 +40,11 @@ pub fn medium_of_volume(layout: &Layout, options: &Labels) -> Medium {
         }
     } else if MEMORY_FILE_SYSTEMS.contains(&kind) {
         Medium::Memory
+    } else if let Ok(Location::Device(device)) = disk::resolve(&layout.volumes().join(name), device)
+    {
+        block_device(&device).map(disks_of).unwrap_or_default()
     } else {
-        block_device(device).map(disks_of).unwrap_or_default()
+        Medium::Unknown
     }
 }
 

@@ -161,6 +161,19 @@ impl VolumeStore {
         blocking(move || VolumeIdentity::of(&home)).await
     }
 
+    /// Lets a volume also use the disk that has its device name now.
+    ///
+    /// # Errors
+    /// If the node's own disk fails.
+    pub async fn accept_disk(&self, name: &str) -> io::Result<()> {
+        let home = self.home(name)?;
+        blocking(move || {
+            let device = About::read(&home).options.remove("device");
+            device.map_or(Ok(()), |device| volumes::disk::accept(&home, &device))
+        })
+        .await
+    }
+
     /// Gives a volume a new id.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ mod about;
 mod copy;
 pub(crate) mod delivery;
 mod device;
+pub(crate) mod disk;
 mod identity;
 pub(crate) mod relocation;
 pub(crate) mod replacement;
@@ -243,7 +244,7 @@ fn mount(layout: &Layout, id: ContainerId, name: &str) -> Result<(), VolumeError
     fs::create_dir_all(users(layout, name)).map_err(fail(name, &user))?;
     fs::write(&user, "").map_err(fail(name, &user))?;
     if !is_mounted(&files).map_err(fail(name, &files))? {
-        device.mount(&files).map_err(failed)?;
+        device.mount(&home, &files).map_err(failed)?;
     }
     Ok(())
 }

@@ -14,6 +14,8 @@ use nix::{
 };
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 
+use super::disk::{self, Location};
+
 /// The names of all options.
 const TYPE: &str = "type";
 const DEVICE: &str = "device";
@@ -114,6 +116,24 @@ pub enum MountError {
         #[source]
         source: io::Error,
     },
+    /// No device has the volume's file system.
+    #[error(
+        "its disk (UUID {uuid}) is not connected: plug it in. To use another disk, create the \
+         volume again or, for a backup target, run `bramble volume accept-target`"
+    )]
+    MissingDisk {
+        /// The accepted UUIDs.
+        uuid: String,
+    },
+    /// Several devices have it, as after cloning a disk.
+    #[error("several disks match it ({devices}): disconnect all but one")]
+    SeveralDisks {
+        /// Their paths.
+        devices: String,
+    },
+    /// The record of its disks cannot be read or written.
+    #[error("cannot access the record of its disk")]
+    Uuids(#[source] io::Error),
     /// The mount is in use.
     #[error("cannot unmount the volume")]
     Busy(#[source] io::Error),
@@ -163,9 +183,23 @@ impl Device {
         Ok(Some(Self { kind, device, flags, options: others.join(",") }))
     }
 
-    /// Mounts it. The kernel defaults to NFSv3, so unless a version is set, this tries the newest
-    /// first, as mount helpers do.
-    pub(super) fn mount(&self, target: &Path) -> Result<(), MountError> {
+    /// Mounts it for the volume in `home`, which is bound to that disk from then on.
+    pub(super) fn mount(mut self, home: &Path, target: &Path) -> Result<(), MountError> {
+        self.device = match disk::resolve(home, &self.device).map_err(MountError::Uuids)? {
+            Location::Device(device) => device,
+            Location::Missing(uuid) => return Err(MountError::MissingDisk { uuid }),
+            Location::Several(devices) => return Err(MountError::SeveralDisks { devices }),
+        };
+        self.negotiate(target)?;
+        disk::accept(home, &self.device).or_else(|error| {
+            unmount(target)?;
+            Err(MountError::Uuids(error))
+        })
+    }
+
+    /// The kernel defaults to NFSv3, so unless a version is set, this tries the newest first, as
+    /// mount helpers do.
+    fn negotiate(&self, target: &Path) -> Result<(), MountError> {
         let options = self.with_address()?;
         if self.kind != "nfs" || names_version(&options) {
             return self.mount_with(&options, target);

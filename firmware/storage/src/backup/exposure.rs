@@ -51,7 +51,7 @@ impl Backups {
     pub async fn target_medium(&self, target: &BackupTarget) -> Medium {
         match target {
             BackupTarget::Folder(path) => self.path_medium(path.into()).await,
-            BackupTarget::Volume { name, .. } => self.volume_medium(self.options(name).await).await,
+            BackupTarget::Volume { name, .. } => self.volume_medium(name).await,
         }
     }
 
@@ -89,9 +89,11 @@ impl Backups {
         self.engine.volumes().find(name).await.map(|volume| volume.options).unwrap_or_default()
     }
 
-    pub(super) async fn volume_medium(&self, options: Labels) -> Medium {
+    /// A volume that does not exist would be on the node's own disk.
+    pub(super) async fn volume_medium(&self, name: &str) -> Medium {
+        let (options, name) = (self.options(name).await, name.to_owned());
         let layout = self.engine.keeper().layout().clone();
-        blocking(move || medium_of_volume(&layout, &options)).await
+        blocking(move || medium_of_volume(&layout, &name, &options)).await
     }
 
     async fn path_medium(&self, path: PathBuf) -> Medium {
@@ -102,7 +104,7 @@ impl Backups {
     async fn source_medium(&self, source: &Source) -> Medium {
         match &source.directory {
             Some(directory) => self.path_medium(directory.clone()).await,
-            None => self.volume_medium(self.options(&source.name).await).await,
+            None => self.volume_medium(&source.name).await,
         }
     }
 

@@ -3,7 +3,7 @@
 //! A node leaves an empty marker file with a random name in the target. Unlike a device or inode
 //! number, it is stable on every file system and across reboots.
 
-use bramble_cluster::{BackupTarget, Labels};
+use bramble_cluster::BackupTarget;
 
 use super::{
     context::{Backups, on_thread},
@@ -18,6 +18,9 @@ impl Backups {
     pub async fn accept_target(&self, target: &BackupTarget) -> Result<()> {
         if self.remote_node(target)?.is_some() {
             return Err(BackupError::Invalid(format!("{target} is on another node: set --node")));
+        }
+        if let BackupTarget::Volume { name, .. } = target {
+            self.engine.volumes().accept_disk(name).await.map_err(cannot("accept the disk"))?;
         }
         let repository = self.repository(target, true).await?;
         let location = target.on_node(None).to_string();
@@ -95,7 +98,7 @@ impl Backups {
     }
 
     async fn is_own_disk(&self, target: &BackupTarget) -> bool {
-        self.target_medium(target).await == self.volume_medium(Labels::new()).await
+        self.target_medium(target).await == self.volume_medium("").await
     }
 
     fn unrecognized(&self, location: &str) -> BackupError {
