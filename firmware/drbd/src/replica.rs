@@ -182,16 +182,21 @@ impl Replica {
         self.on_volume(move || file_system::mount(minor, &target))
     }
 
-    /// Makes room in an attached copy's image. This disconnects the copy, because it lifts the error
-    /// guard for a moment.
+    /// Makes room in an attached copy's image, for a [`Self::grow`] after the copies have reconnected.
     pub fn enlarge(&self, bytes: u64) -> Result {
+        self.enlarge_image(bytes, true)
+    }
+
+    /// Disconnects the copy, because it lifts the error guard for a moment. A peer whose size is
+    /// pinned refuses a primary that has grown alone.
+    fn enlarge_image(&self, bytes: u64, pins_size: bool) -> Result {
         let (minor, bytes) = (self.minor, image::aligned(bytes)?);
         let (guard, status) = (Guard::new(minor, DATA), self.working_status()?);
         if guard.bytes()? >= bytes {
             return Ok(());
         }
         image::reserve(&self.directory, bytes)?;
-        if status.is_primary && status.is_in_sync() {
+        if pins_size && status.is_primary && status.is_in_sync() {
             // Otherwise DRBD would grow when it reconnects, and resync all of the new space.
             let pin = format!("resize {minor} --size={}k", status.bytes >> 10);
             self.on_volume(move || DRBDSETUP.run(&pin))?;
@@ -205,7 +210,7 @@ impl Replica {
     /// Copies that were both enlarged stay in sync. Returns `false` if the primary is frozen: call
     /// it again after [`Self::resume_alone`].
     pub fn grow(&self, bytes: u64) -> Result<bool> {
-        self.enlarge(bytes)?;
+        self.enlarge_image(bytes, false)?;
         let (minor, bytes, status) = (self.minor, image::aligned(bytes)?, self.working_status()?);
         if !status.is_primary {
             return Ok(true);
