@@ -194,8 +194,7 @@ pub use volume::{
         Handover, REPLICATION_AVAILABLE, REPLICATION_LABEL, Replica, ReplicaFailure, Replication,
         ReplicationPhase, ReplicationSecret, RetiredCopy,
         command::{ReplicationCommand, ReplicationStep},
-        integrity::{Integrity, Mismatch},
-        options::{MAX_REPLICATED_SIZE, plain_options, replicated_size},
+        options::{plain_options, replicated_size},
     },
     source::{DataSource, has_shared_options, is_network_file_system, path_on_node},
 };

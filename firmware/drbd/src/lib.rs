@@ -29,7 +29,6 @@ mod status;
 
 pub use self::{
     error::{DriverError, Unavailable},
-    file_system::Usage,
     image::{Content, MAX_BYTES, MIN_BYTES},
     kernel::probe,
     link::Link,

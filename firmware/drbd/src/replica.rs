@@ -1,7 +1,6 @@
 //! The operations on one copy.
 
 pub(crate) mod teardown;
-mod verification;
 
 use std::{
     fs,
@@ -15,7 +14,7 @@ use bramble_durable::if_exists;
 
 use crate::{
     error::{Context, DriverError, Result},
-    file_system::{self, Usage},
+    file_system,
     guard::{Guard, device_bytes},
     image::{self, Content, DATA, METADATA},
     kernel,
@@ -104,18 +103,6 @@ impl Replica {
         Ok(Some(status))
     }
 
-    /// The state of the file system, if it is mounted. Never waits for the disk or the peer.
-    pub fn usage(&self) -> Result<Option<Usage>> {
-        file_system::usage(self.minor)
-    }
-
-    /// The number of requests that the disk has completed; `None` if none is pending.
-    pub fn progress_while_busy(&self) -> Result<Option<u64>> {
-        let [metadata, data] = self.guards();
-        let (metadata, data) = (metadata.requests()?, data.requests()?);
-        Ok((metadata.1 + data.1 > 0).then_some(metadata.0 + data.0))
-    }
-
     /// Configures the link, unless one is configured. Does not wait for the peer.
     pub fn connect(&self, link: &Link) -> Result {
         let (arguments, status) = (link.arguments()?, self.working_status()?);
@@ -182,44 +169,22 @@ impl Replica {
         self.on_volume(move || file_system::mount(minor, &target))
     }
 
-    /// Makes room in an attached copy's image, for a [`Self::grow`] after the copies have reconnected.
-    pub fn enlarge(&self, bytes: u64) -> Result {
-        self.enlarge_image(bytes, true)
-    }
-
-    /// Disconnects the copy, because it lifts the error guard for a moment. A peer whose size is
-    /// pinned refuses a primary that has grown alone.
-    fn enlarge_image(&self, bytes: u64, pins_size: bool) -> Result {
-        let (minor, bytes) = (self.minor, image::aligned(bytes)?);
-        let (guard, status) = (Guard::new(minor, DATA), self.working_status()?);
-        if guard.bytes()? >= bytes {
-            return Ok(());
-        }
-        image::reserve(&self.directory, bytes)?;
-        if pins_size && status.is_primary && status.is_in_sync() {
-            // Otherwise DRBD would grow when it reconnects, and resync all of the new space.
-            let pin = format!("resize {minor} --size={}k", status.bytes >> 10);
-            self.on_volume(move || DRBDSETUP.run(&pin))?;
-        }
-        self.disconnect()?;
-        self.on_disk(move || guard.grow(bytes))
-    }
-
     /// Grows an attached copy, and a mounted primary's file system. Never shrinks either.
     ///
-    /// Copies that were both enlarged stay in sync. Returns `false` if the primary is frozen: call
-    /// it again after [`Self::resume_alone`].
+    /// Growing disconnects the copy, because it lifts the error guard for a moment. Returns
+    /// `false` if the primary is frozen: call it again after [`Self::resume_alone`].
     pub fn grow(&self, bytes: u64) -> Result<bool> {
-        self.enlarge_image(bytes, false)?;
-        let (minor, bytes, status) = (self.minor, image::aligned(bytes)?, self.working_status()?);
+        let (minor, bytes) = (self.minor, image::aligned(bytes)?);
+        let (guard, status) = (Guard::new(minor, DATA), self.working_status()?);
+        if guard.bytes()? < bytes {
+            image::reserve(&self.directory, bytes)?;
+            self.disconnect()?;
+            self.on_disk(move || guard.grow(bytes))?;
+        }
         if !status.is_primary {
             return Ok(true);
         }
-        if status.bytes < bytes && status.is_in_sync() {
-            // The new space reads as zeros on both copies.
-            self.on_volume(move || DRBDSETUP.run(&format!("resize {minor} --assume-clean")))?;
-        }
-        if self.working_status()?.bytes < bytes {
+        if status.bytes < bytes {
             self.disconnect()?;
             if self.working_status()?.is_frozen {
                 return Ok(false);

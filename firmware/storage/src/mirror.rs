@@ -77,8 +77,9 @@ pub async fn run(
             });
         }
         drop(map);
-        let warnings = mirrors.status().into_iter().filter_map(|(id, status)| {
-            Some(format!("replicated volume {}: {}", names.get(&id)?, status.warning()?))
+        let failed = mirrors.status().into_iter().filter(|(_, it)| !it.error.is_empty());
+        let warnings = failed.filter_map(|(id, status)| {
+            Some(format!("replicated volume {}: {}", names.get(&id)?, status.error))
         });
         warn(warnings.collect());
         tokio::select! {

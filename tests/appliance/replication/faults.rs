@@ -25,7 +25,7 @@ pub const FAULTS: &[Fault] = &[
     fault("cut-secondary", 1, |it| it.cut(it.secondary)),
     fault("cut-both", 2, |it| it.cut_both()),
     fault("cut-both-slow-secondary", 1, |it| it.cut_both_with_slow_secondary()),
-    fault("isolate-primary", 4, |it| it.isolate(it.primary)),
+    fault("isolate-primary", 6, |it| it.isolate(it.primary)),
     fault("isolate-secondary", 4, |it| it.isolate(it.secondary)),
     fault("split", 4, |it| it.split()),
     fault("one-way", 3, |it| it.one_way()),
@@ -35,10 +35,8 @@ pub const FAULTS: &[Fault] = &[
     fault("crash-witness", 2, |it| it.crash_witness()),
     fault("slow-primary", 3, |it| it.slow_down(it.primary)),
     fault("slow-secondary", 3, |it| it.slow_down(it.secondary)),
-    fault("fail-primary", 1, |it| it.break_disk(it.primary, Disk::Failing)),
-    fault("fail-secondary", 1, |it| it.break_disk(it.secondary, Disk::Failing)),
-    fault("hang-primary", 1, |it| it.break_disk(it.primary, Disk::Hung)),
-    fault("hang-secondary", 1, |it| it.break_disk(it.secondary, Disk::Hung)),
+    fault("fail-primary", 1, |it| it.fail_disk(it.primary)),
+    fault("fail-secondary", 1, |it| it.fail_disk(it.secondary)),
     fault("resync-cut-source", 1, |it| it.begin_resync() && it.cut_briefly(it.primary)),
     fault("resync-cut-target", 1, |it| it.begin_resync() && it.cut(it.secondary)),
     fault("resync-split", 1, |it| it.begin_resync() && it.split()),
@@ -140,8 +138,8 @@ impl<'a> Round<'a> {
     }
 
     /// The whole card fails, so the node cannot record the failure. It works again after a power cycle.
-    fn break_disk(&mut self, node: u8, disk: Disk) -> bool {
-        self.cluster.boards[&node].set_disk(disk);
+    fn fail_disk(&mut self, node: u8) -> bool {
+        self.cluster.boards[&node].set_disk(Disk::Failing);
         let has_continued = self.cluster.continues_on(self.cluster.other(node));
         self.cut_briefly(node) && has_continued
     }

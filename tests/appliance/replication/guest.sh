@@ -14,15 +14,6 @@ write_ballast() {
     dd if=/dev/urandom of="/proc/$(find_process 'ledger.d[b]')/root/data/ballast" bs=1M count=3 conv=notrunc,fsync
 }
 
-enter_data() {
-    cd "/proc/$(find_process 'ledger.d[b]')/root/data" || return
-}
-
-# Zeroes the superblock of this node's copy of the 32 MiB volume, without DRBD's knowledge.
-destroy_superblock() {
-    dd if=/dev/zero of="$(find /proc/1/root/data/bramble/replicas -name data -size 32768k)" bs=1k seek=1 count=1 conv=notrunc,fsync
-}
-
 # Allocates memory until the kernel kills a process, while the volume has dirty pages.
 exhaust_memory() {
     local before size

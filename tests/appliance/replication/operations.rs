@@ -1,7 +1,5 @@
 //! What an administrator does with replicated volumes, while the database writes.
 
-mod damage;
-
 use std::{fs, thread, time::Duration};
 
 use bramble_planner::timing::PRIMARY_GRACE;

@@ -67,9 +67,6 @@ impl Site {
         {
             step = Step::Mount { force: false };
         }
-        if step == Step::Report {
-            step = Step::Propose(ReplicationStep::Verified(basis.mismatch().cloned()));
-        }
         self.trace(&(node, &step, observed.device));
         if let Step::Propose(proposal) = step {
             return self.request(host, proposal, basis);
@@ -91,25 +88,9 @@ impl Site {
             is_inconsistent: it.image.is_some_and(|image| !image.is_consistent),
             has_failed: device.has_failed,
             link: if hides_link { Link::StandAlone } else { device.link },
-            is_verifying: false,
-            differing_bytes: u64::from(device.differs),
         });
         let image = it.image.map(|image| mirror::Image { id: image.id, size: image.size });
-        let stall = Duration::from_millis(if it.hang.contains(&self.now) {
-            self.now - it.hang.start
-        } else {
-            0
-        });
-        let used_percent =
-            if it.image.is_some_and(|image| image.size <= it.full_size) { 100 } else { 0 };
-        Observed {
-            now: Duration::from_millis(self.now),
-            image,
-            device,
-            stall,
-            used_percent,
-            ..Observed::default()
-        }
+        Observed { now: Duration::from_millis(self.now), image, device, ..Observed::default() }
     }
 
     fn request(&mut self, host: usize, proposal: ReplicationStep, basis: &Replication) {
@@ -140,16 +121,10 @@ impl Site {
             }
             Step::Connect { discard: may_discard, .. } => {
                 let (peer, _) = basis.peer_of(it.id)?;
-                it.device = Some(Device {
-                    link: Link::Connecting,
-                    peer,
-                    may_discard,
-                    differs: false,
-                    ..it.device?
-                });
+                it.device =
+                    Some(Device { link: Link::Connecting, peer, may_discard, ..it.device? });
             }
-            _ if self.now < it.failing_until || it.hang.contains(&self.now) => return None,
-            Step::Mount { .. } if self.now < it.unmountable_until => return None,
+            _ if self.now < it.failing_until => return None,
             Step::Import | Step::Create => {
                 let is_consistent = *step == Step::Import;
                 let contents = if is_consistent { it.plain? } else { 0 };
@@ -165,12 +140,7 @@ impl Site {
             Step::Attach => it.device = Some(Device::default()),
             Step::Mount { force } => {
                 it.image.filter(|image| image.is_consistent || force)?;
-                it.device = Some(Device {
-                    is_primary: true,
-                    needs_peer: false,
-                    withheld: Some(basis.claimed),
-                    ..it.device?
-                });
+                it.device = Some(Device { is_primary: true, needs_peer: false, ..it.device? });
                 it.plain = None;
             }
             Step::Release => it.detach(),
@@ -180,20 +150,14 @@ impl Site {
             }
             Step::Enlarge(size) => it.image.as_mut()?.size = size,
             Step::Export => it.plain = Some(it.image?.cached),
-            Step::Resize(_) | Step::Propose(_) | Step::DropCache | Step::Verify | Step::Report => {}
+            Step::Resize(_) | Step::Propose(_) => {}
         }
         Some(())
     }
 
     fn run_tasks(&mut self, host: usize, volume: &Volume, assigned: &Assignment, may_report: bool) {
         let it = &mut self.hosts[host];
-        if let Some((device, record)) = it.device.as_mut().zip(volume.replication.as_ref()) {
-            device.withheld.take_if(|claim| {
-                volume.node == it.id && record.is_mounted && record.claimed >= *claim
-            });
-        }
-        let has_files = volume.replication.is_none()
-            || it.device.is_some_and(|it| it.is_primary && it.withheld.is_none());
+        let has_files = volume.replication.is_none() || it.device.is_some_and(|it| it.is_primary);
         it.tasks.retain(|id, _| assigned.tasks.iter().any(|task| task.id == *id));
         let mut reports = Vec::new();
         for task in assigned.tasks.iter().filter(|task| !task.status.state.is_terminal()) {

@@ -44,9 +44,7 @@ impl Site {
     /// Every copy that both Raft and DRBD would promote has every acknowledged write on its disk.
     pub(super) fn check_copies(&self) -> Verdict {
         let Some(replication) = &self.volume().replication else { return Ok(()) };
-        let is_listed =
-            |host: &&Host| replication.is_in_sync(host.id) || replication.fallback == Some(host.id);
-        for host in self.hosts.iter().filter(is_listed) {
+        for host in self.hosts.iter().filter(|host| replication.is_in_sync(host.id)) {
             if host.image.is_some_and(|it| it.is_consistent && !self.history.is_current(it.flushed))
             {
                 let text = format!("{} is listed as in sync, but is stale", host.id);
@@ -65,10 +63,7 @@ impl Site {
             return self.acknowledge(host, written);
         };
         device.has_failed |= self.now < self.hosts[host].failing_until;
-        if !device.has_failed
-            && !self.hosts[host].hang.contains(&self.now)
-            && self.random.percent(60)
-        {
+        if !device.has_failed && self.random.percent(60) {
             image.flushed = image.cached;
         }
         let is_replicated = self.exchange(host, &mut device, &mut image);

@@ -1,8 +1,8 @@
 //! Faults and operators' requests, and the recovery that must follow them.
 
 use bramble_cluster::{
-    Availability, Command, NodeId, NodeSpec, ReplicationCommand, ReplicationPhase, ReplicationStep,
-    Version, VolumeCommand,
+    Availability, Command, NodeId, NodeSpec, ReplicationCommand, ReplicationPhase, Version,
+    VolumeCommand,
 };
 use bramble_planner::timing::REBUILD_AFTER;
 
@@ -31,16 +31,11 @@ enum Fault {
     LeaderCut,
     QuorumLoss,
     DiskError,
-    HungDisk,
-    Unmountable,
-    Corruption,
-    Repair,
-    FullVolume,
     NewCard,
     Drain,
     Move,
     Grow,
-    ConvertBack,
+    Revert,
 }
 
 impl Site {
@@ -53,17 +48,12 @@ impl Site {
             F::LongOutage,
             F::QuorumLoss,
             F::DiskError,
-            F::HungDisk,
-            F::Unmountable,
-            F::Corruption,
-            F::Repair,
-            F::FullVolume,
             F::NewCard,
             F::Drain,
             F::Move,
             F::Grow,
             F::Grow,
-            F::ConvertBack,
+            F::Revert,
         ];
         let rate = self.random.pick(&[2, 4, 10]);
         for _ in 0..FAULT_TICKS {
@@ -108,8 +98,6 @@ impl Site {
                 return Ok(());
             }
             self.accept_loss();
-            let host = self.random.index(self.hosts.len());
-            self.request_step(ReplicationStep::Keep(self.hosts[host].id));
         }
         let hosts = Vec::from_iter(
             self.hosts.iter().map(|it| (it.id, it.image, it.device, &it.daemon.memory)),
@@ -127,7 +115,6 @@ impl Site {
         it.is_serving()
             && it.usable_size == it.size
             && it.move_to.is_none()
-            && it.pending_verification().is_none()
             && self.state.redundancy_gap(self.volume()).is_none()
             && self.state.volumes().survey().retired.is_empty()
             && self.hosts.iter().all(is_tidy)
@@ -186,14 +173,6 @@ impl Site {
             Fault::LeaderCut => it.leaderless_until = until,
             Fault::QuorumLoss => self.no_quorum_until = until,
             Fault::DiskError => (it.failing_until, self.has_lost_disk) = (until, true),
-            Fault::HungDisk => it.hang = self.now..until + 12_000,
-            Fault::Unmountable => it.unmountable_until = until + 30_000,
-            Fault::Corruption => {
-                it.device.iter_mut().for_each(|device| device.differs = true);
-                self.request_step(ReplicationStep::Verify);
-            }
-            Fault::Repair => self.request_step(ReplicationStep::Keep(node)),
-            Fault::FullVolume => it.full_size = it.image.map_or(0, |image| image.size),
             Fault::NewCard => self.replace_card(host),
             Fault::Drain => {
                 let availability = self.random.pick(&[Availability::Drain, Availability::Active]);
@@ -208,19 +187,11 @@ impl Site {
                 }
             }
             Fault::Grow => self.grow(),
-            Fault::ConvertBack => {
+            Fault::Revert => {
                 self.commit(vec![ReplicationCommand::Disable { id: VOLUME }.into()]);
             }
         }
         Ok(())
-    }
-
-    /// Commits an operator's step, which may be rejected.
-    fn request_step(&mut self, step: ReplicationStep) {
-        let Some(replication) = &self.volume().replication else { return };
-        if step == ReplicationStep::Verify || replication.mismatch().is_some() {
-            self.commit(vec![Command::Volume(step.at(VOLUME, replication.epoch))]);
-        }
     }
 
     /// Destroys a node, unless no copy at all would remain.

@@ -1,6 +1,6 @@
 //! The simulated nodes and their leader.
 
-use std::{collections::BTreeMap, fmt::Debug, ops::Range, sync::Arc};
+use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 
 use bramble_cluster::{
     Assignment, ClusterState, Command, CopyId, Entry, Labels, Mount, MountKind, NodeAdmission,
@@ -31,11 +31,6 @@ pub(super) struct Host {
     pub(super) leaderless_until: u64,
     pub(super) unlinked_until: u64,
     pub(super) failing_until: u64,
-    /// When the disk completes nothing.
-    pub(super) hang: Range<u64>,
-    pub(super) unmountable_until: u64,
-    /// The size at which the volume is full.
-    pub(super) full_size: u64,
     pub(super) plain: Option<Contents>,
     pub(super) image: Option<Image>,
     pub(super) device: Option<Device>,
@@ -86,10 +81,6 @@ pub(super) struct Device {
     /// Whether the peer counts as up to date, so that no write completes without it.
     pub(super) needs_peer: bool,
     pub(super) is_writing: bool,
-    /// Whether a verification finds a difference.
-    pub(super) differs: bool,
-    /// The claim of a mount that admits no task yet.
-    pub(super) withheld: Option<u64>,
 }
 
 pub(super) struct Site {

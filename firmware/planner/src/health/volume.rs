@@ -66,10 +66,7 @@ impl Condition {
                 (Self::Healthy, format!("is in sync on {primary} (primary) and {}", copy.hostname))
             }
             (Some((node, copy)), _)
-                if works(state, node)
-                    && !copy.is_in_sync
-                    && copy.failure.is_none()
-                    && replication.may_resync() =>
+                if works(state, node) && !copy.is_in_sync && copy.failure.is_none() =>
             {
                 (Self::Syncing, format!("is syncing from {primary} to {}", copy.hostname))
             }

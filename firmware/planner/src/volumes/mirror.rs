@@ -5,7 +5,6 @@
 //! alone, `Mount` and `Resume`, therefore each consume a proposal that this daemon saw commit.
 
 mod memory;
-mod upkeep;
 
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use bramble_cluster::{
 };
 
 pub use self::memory::Memory;
-use crate::timing::{DISK_STALL_TIMEOUT, PRIMARY_GRACE};
+use crate::timing::PRIMARY_GRACE;
 
 /// After this many refused connections in a row, the copies have no common history.
 const REFUSALS: u32 = 3;
@@ -33,10 +32,6 @@ pub struct Observed {
     pub is_busy: bool,
     /// Random bytes, used if this node imports the volume.
     pub secret: ReplicationSecret,
-    /// How long the node's disk has had pending requests and completed none.
-    pub stall: Duration,
-    /// The share of the mounted volume's blocks or inodes that is used, whichever is larger.
-    pub used_percent: u8,
 }
 
 /// The file that holds a copy.
@@ -65,10 +60,6 @@ pub struct Device {
     pub has_failed: bool,
     /// The connection to the other copy.
     pub link: Link,
-    /// Whether the copies are being compared.
-    pub is_verifying: bool,
-    /// How much differs although the link is in sync.
-    pub differing_bytes: u64,
 }
 
 /// The state of a DRBD connection.
@@ -124,18 +115,12 @@ pub enum Step {
     Resize(u64),
     /// Copy the files into a plain directory.
     Export,
-    /// Evict the image from the page cache.
-    DropCache,
-    /// Start to compare the copies.
-    Verify,
-    /// Find the files that differ, and propose `Verified`.
-    Report,
 }
 
 impl Step {
     /// Whether it can block on a frozen volume, and so must run beside the steps that thaw it.
     pub const fn is_slow(&self) -> bool {
-        matches!(self, Self::Release | Self::Export | Self::Report)
+        matches!(self, Self::Release | Self::Export)
     }
 }
 
@@ -154,8 +139,7 @@ pub fn next_step(
     if memory.may_resume && observed.device.is_some_and(is_healthy) {
         return Some(Step::Resume);
     }
-    let is_stuck = observed.device.is_some_and(|it| it.is_frozen || it.has_failed)
-        || observed.stall >= DISK_STALL_TIMEOUT;
+    let is_stuck = observed.device.is_some_and(|it| it.is_frozen || it.has_failed);
     if replication.epoch < memory.epoch || (observed.is_busy && !is_stuck) {
         return None;
     }
@@ -250,10 +234,6 @@ impl Situation<'_> {
                 _ => Step::Disconnect,
             });
         }
-        // The last current copy keeps waiting, because its disk may only be busy.
-        if self.observed.stall >= DISK_STALL_TIMEOUT {
-            return self.fail("its disk does not respond").filter(|_| replication.is_redundant());
-        }
         if replication.handover == Some(Handover::Releasing) {
             return Some(Step::Release);
         }
@@ -266,10 +246,7 @@ impl Situation<'_> {
         self.abort()
             .or_else(|| self.export(image))
             .or_else(|| self.restore_redundancy(image, device))
-            .or_else(|| self.verify(device))
-            .or_else(|| self.grow(image, device))
-            .or_else(|| self.request_growth())
-            .or_else(|| self.prepare_verification())
+            .or_else(|| self.grow(image))
     }
 
     fn restore_redundancy(&self, image: Image, device: Device) -> Option<Step> {
@@ -289,16 +266,13 @@ impl Situation<'_> {
         }
         // An in-sync copy never connects: the primary must drop it first.
         if self.copy.is_in_sync {
-            return self.prepare_verification();
+            return None;
         }
         // Between two secondaries, DRBD would resync from a crashed primary even if it is stale.
         if self.volume.node == self.node || !self.replication.is_mounted {
             return None;
         }
-        if device.link == Link::StandAlone
-            && self.memory.connects >= REFUSALS
-            && self.replication.may_resync()
-        {
+        if device.link == Link::StandAlone && self.memory.connects >= REFUSALS {
             return Some(Step::Reset);
         }
         self.connect(device, true)
@@ -307,9 +281,7 @@ impl Situation<'_> {
     /// `None` if the connection is known to lead to the recorded peer, or there is neither.
     fn connect(&self, device: Device, discard: bool) -> Option<Step> {
         let peer = self.replication.peer_of(self.node).map(|(_, peer)| peer);
-        let peer = peer
-            .filter(|it| it.failure.is_none() && self.replication.may_resync())
-            .and_then(|it| it.id);
+        let peer = peer.filter(|it| it.failure.is_none()).and_then(|it| it.id);
         if device.link == Link::StandAlone {
             return peer.map(|peer| Step::Connect { peer, discard });
         }
@@ -329,16 +301,10 @@ impl Situation<'_> {
         is_news.then_some(Step::Propose(ReplicationStep::Register { node, copy: id, size }))
     }
 
-    /// The primary grows last, because it cannot shrink again if its peer has no room. It
-    /// waits for a connected peer, with which the new space needs no resync.
-    fn grow(&self, image: Image, device: Device) -> Option<Step> {
+    /// The primary grows last, because it cannot shrink again if its peer has no room.
+    fn grow(&self, image: Image) -> Option<Step> {
         let Replication { size, usable_size, .. } = *self.replication;
-        let is_behind = |peer: &Replica| {
-            peer.size < size || (!peer.is_in_sync && self.replication.may_resync())
-        };
-        if self.replication.peer_of(self.node).is_some_and(|(_, peer)| is_behind(peer))
-            || device.is_verifying
-        {
+        if self.replication.peer_of(self.node).is_some_and(|(_, peer)| peer.size < size) {
             return None;
         }
         let step = match self.memory.resized == size {

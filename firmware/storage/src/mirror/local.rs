@@ -4,7 +4,7 @@
 
 use std::{fs, io, path::PathBuf};
 
-use bramble_cluster::{CopyId, Mismatch, Version, VolumeCopy, VolumeId, chain};
+use bramble_cluster::{CopyId, Version, VolumeCopy, VolumeId};
 use bramble_containers::{Layout, ReplicatedDirectory};
 use bramble_drbd::{Content, DriverError, Replica};
 use bramble_durable::if_exists;
@@ -80,13 +80,7 @@ impl LocalCopy {
         self.directory.link(volume).or_else(|error| self.down().and_then(|()| Err(error.into())))
     }
 
-    pub(super) fn mount(
-        &self,
-        volume: &VolumeCopy,
-        claim: u64,
-        force: bool,
-    ) -> Result<(), CopyError> {
-        self.directory.withhold(claim)?;
+    pub(super) fn mount(&self, volume: &VolumeCopy, force: bool) -> Result<(), CopyError> {
         self.directory.link(volume)?;
         self.replica.promote(force)?;
         self.replica.mount(self.directory.mount_point())?;
@@ -94,18 +88,8 @@ impl LocalCopy {
     }
 
     pub(super) fn enlarge(&self, size: u64) -> Result<(), CopyError> {
-        self.replica.enlarge(size)?;
+        self.replica.grow(size)?;
         self.record()?.map_or(Ok(()), |record| self.save(&Record { size, ..record }))
-    }
-
-    /// Describes a difference of this size.
-    pub(super) fn mismatch(&self, bytes: u64) -> Mismatch {
-        let found = self.replica.differing_files(&self.directory.files(), Mismatch::FILES);
-        let found = found.inspect_err(|error| {
-            tracing::warn!(error = chain(error), "failed to find the files that differ");
-        });
-        let files = found.iter().flatten().map(|path| path.to_string_lossy().into_owned());
-        Mismatch { bytes, files: files.collect() }
     }
 
     /// Flushes first: a teardown discards pending writes if the peer is lost meanwhile.

@@ -193,7 +193,6 @@ impl ClusterState {
                 forced: None,
                 handover: None,
                 move_to: None,
-                fallback: None,
                 ..before.clone()
             };
             self.store_replicated(

@@ -12,8 +12,6 @@ const ATTEMPTS: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The longest pause is 43 minutes, which gives the leader time to replace the copy.
 const RETRY_DOUBLINGS: u32 = 9;
-/// The pause before a growth that did not succeed is requested again.
-const GROWTH_RETRY_DELAY: Duration = Duration::from_secs(3_600);
 
 /// The outcomes of earlier steps. A new daemon starts with the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,15 +38,6 @@ pub struct Memory {
     pub(super) exported: Option<u64>,
     /// The size that the file system was grown to.
     pub(super) resized: u64,
-    /// When the next growth may be requested.
-    pub(super) grow_at: Duration,
-    /// Whether the image was attached since a verification was last prepared.
-    pub(super) is_unverified: bool,
-    /// The verification request for which the cache was dropped.
-    pub(super) uncached: Option<u64>,
-    pub(super) uncached_at: Duration,
-    /// The request whose verification was started on the current connection.
-    pub(super) verifying: Option<u64>,
     attempts: u32,
     failures: u32,
 }
@@ -68,7 +57,7 @@ impl Memory {
             self.claim = None;
         }
         match outcome {
-            Ok(()) => self.succeeded(step, basis, now),
+            Ok(()) => self.succeeded(step, basis.epoch, now),
             Err(reason) => self.failed(step, basis, reason, now),
         }
     }
@@ -85,13 +74,10 @@ impl Memory {
         }
         if link == Link::InSync {
             self.failures = 0;
-        } else {
-            (self.uncached, self.verifying) = (None, None);
         }
     }
 
-    fn succeeded(&mut self, step: &Step, basis: &Replication, now: Duration) {
-        let epoch = basis.epoch;
+    fn succeeded(&mut self, step: &Step, epoch: u64, now: Duration) {
         match step {
             Step::Propose(proposal) => {
                 self.epoch = epoch + 1;
@@ -100,20 +86,10 @@ impl Memory {
                     ReplicationStep::Drop(_) => self.may_resume = true,
                     ReplicationStep::Fail { .. } if self.error.is_none() => self.back_off(now),
                     ReplicationStep::Fail { .. } => self.error = None,
-                    ReplicationStep::Grow(_) => self.grow_at = now + GROWTH_RETRY_DELAY,
-                    ReplicationStep::Resized(_) => self.grow_at = now,
                     _ => {}
                 }
             }
-            Step::Attach => {
-                (self.error, self.unconnected_since, self.is_unverified) = (None, Some(now), true)
-            }
-            Step::DropCache => {
-                (self.uncached, self.uncached_at) = (basis.pending_verification(), now);
-                self.is_unverified = false;
-            }
-            Step::Verify => self.verifying = basis.pending_verification(),
-            Step::Report => self.epoch = epoch + 1,
+            Step::Attach => (self.error, self.unconnected_since) = (None, Some(now)),
             Step::Connect { peer, .. } => {
                 (self.peer, self.attempts) = (Some(*peer), 0);
                 self.connects = self.connects.saturating_add(1);

@@ -2,12 +2,12 @@
 
 use bramble_cluster::{
     Availability, DRAINED_LABEL, NodeId, NodeState, Replica, Replication, ReplicationPhase,
-    Resources, Service, Timestamp, Volume,
+    Service, Timestamp, Volume,
 };
 
 use crate::{
     draft::Draft,
-    scheduler::filter::{is_barred, meets},
+    scheduler::filter::meets,
     timing::REBUILD_AFTER,
     view::{Board, View},
     volumes::migration::companions,
@@ -31,15 +31,12 @@ impl<'a> Placement<'a> {
         replication: &'a Replication,
     ) -> Self {
         let group = companions(view.state, volume);
-        let mut services =
-            Vec::from_iter(group.iter().flat_map(|it| view.state.services_using(it)));
-        services.sort_by_key(|service| service.id);
-        services.dedup_by_key(|service| service.id);
+        let services = group.iter().flat_map(|it| view.state.services_using(it)).collect();
         Self { view, volume, replication, group, services }
     }
 
     /// The node that takes over from an unavailable primary. One that is merely down keeps the volume
-    /// unless the whole group can follow, because its tasks may still be running.
+    /// if no service could follow, because its tasks may still be running.
     pub(super) fn successor(&self) -> Option<NodeId> {
         let (state, primary) = (self.view.state, self.volume.node);
         if !self.replication.is_in_sync(primary) && !self.replication.needs_consent {
@@ -47,38 +44,20 @@ impl<'a> Placement<'a> {
             let (node, _) = self.replication.peer_of(primary)?;
             return state.member(node).map(|it| it.id);
         }
-        let node = self.view.board(state.failover_node(self.volume)?)?;
-        let is_lost = state.member(primary).is_none();
-        let is_current = |volume: &Volume| self.is_current_on(volume, node.id);
-        // A service that only reads, such as an exporter, does not hold the others back.
-        let writers =
-            Vec::from_iter(self.services.iter().copied().filter(|service| self.is_writer(service)));
-        let is_tied = |service: &&Service| {
+        let node = state.member(state.failover_node(self.volume)?)?;
+        let can_follow = |service: &&Service| {
             let mut left =
                 self.group.iter().filter(|it| it.replication.is_none() && it.node != node.id);
-            !service.spec.may_leave_volumes()
-                && left.any(|it| state.services_using(it).iter().any(|user| user.id == service.id))
+            let is_tied =
+                left.any(|it| state.services_using(it).iter().any(|user| user.id == service.id));
+            meets(node, &service.spec.task) && (!is_tied || service.spec.may_leave_volumes())
         };
-        let can_follow = self.replicated().all(is_current)
-            && can_start(node, &writers)
-            && !writers.iter().any(is_tied);
-        (is_lost || can_follow).then_some(node.id)
+        let users = state.services_using(self.volume);
+        let is_lost = state.member(primary).is_none();
+        (is_lost || users.is_empty() || users.iter().any(can_follow)).then_some(node.id)
     }
 
-    /// Whether the previous primary can take the volume back from an unavailable new one.
-    pub(super) fn can_revert(&self) -> bool {
-        let Replication { fallback, forced, copies, .. } = self.replication;
-        fallback.and_then(|node| self.view.board(node)).is_some_and(|node| {
-            forced.is_none()
-                && node.state == NodeState::Ready
-                && !node.node.has_left
-                && node.node.replication_obstacle().is_none()
-                && copies.get(&node.id).is_some_and(|copy| copy.failure.is_none())
-        })
-    }
-
-    /// The node that should be the primary of the whole group; `None` if none suits it. A split
-    /// group reunites on the first node that has all its data.
+    /// The node that should be the primary of the whole group; `None` if none suits it.
     pub(super) fn home(&self) -> Option<NodeId> {
         let requested = self.group.iter().filter_map(|it| it.replication.as_ref()?.move_to).min();
         let primaries = |node: NodeId| self.group.iter().filter(|it| it.node == node).count();
@@ -96,10 +75,7 @@ impl<'a> Placement<'a> {
         let holders =
             self.group.iter().flat_map(|it| it.nodes()).filter_map(|it| self.view.board(it));
         requested.or_else(|| {
-            holders
-                .filter(suits)
-                .map(|it| it.id)
-                .max_by_key(|it| (self.can_hand_over(*it), primaries(*it), *it))
+            holders.filter(suits).map(|it| it.id).max_by_key(|it| (primaries(*it), *it))
         })
     }
 
@@ -107,7 +83,8 @@ impl<'a> Placement<'a> {
     pub(super) fn can_hand_over(&self, node: NodeId) -> bool {
         self.group.iter().all(|volume| {
             volume.replication.as_ref().is_none_or(|it| {
-                it.phase == ReplicationPhase::Active && self.is_current_on(volume, node)
+                it.phase == ReplicationPhase::Active
+                    && (volume.node == node || self.view.state.failover_node(volume) == Some(node))
             })
         })
     }
@@ -120,14 +97,6 @@ impl<'a> Placement<'a> {
         if let Some(failure) = copies.find_map(|copy| copy.failure.as_ref()) {
             return Some(failure.reason.clone());
         }
-        let mut behind = self.replicated().filter(|volume| !self.is_current_on(volume, to));
-        let differing = behind.find_map(|volume| {
-            let replication = volume.replication.as_ref().filter(|it| it.kept().is_none())?;
-            Some(replication.mismatch()?.describe(&volume.copy.name))
-        });
-        if differing.is_some() {
-            return differing;
-        }
         let is_possible = self.view.board(to).is_some_and(|node| self.can_hold(node));
         (!is_possible).then(|| "the destination node became unavailable".to_owned())
     }
@@ -138,11 +107,7 @@ impl<'a> Placement<'a> {
         home: Option<NodeId>,
         draft: &mut Draft<'_>,
     ) -> Option<NodeId> {
-        // After a mismatch, the second copy may be the only good one.
-        let second = self.replication.peer_of(self.volume.node);
-        let is_needed = self.replication.mismatch().is_some()
-            && second.is_some_and(|(node, _)| self.view.state.member(node).is_some());
-        if !self.replication.is_serving() || self.volume.is_superseded || is_needed {
+        if !self.replication.is_serving() || self.volume.is_superseded {
             return None;
         }
         let volumes = self.view.state.volumes();
@@ -163,7 +128,8 @@ impl<'a> Placement<'a> {
                 (!self.can_run(node), !has_companion, copies.count())
             })
         };
-        let current = second.and_then(|(node, copy)| Some((self.view.board(node)?, copy)));
+        let current = self.replication.peer_of(self.volume.node);
+        let current = current.and_then(|(node, copy)| Some((self.view.board(node)?, copy)));
         let Some((node, copy)) = current.filter(|(it, _)| !it.node.has_left) else {
             return best().map(|it| it.id);
         };
@@ -198,50 +164,9 @@ impl<'a> Placement<'a> {
     }
 
     fn can_run(&self, node: &Board<'_>) -> bool {
-        can_start(node, &self.services)
+        node.node.spec.availability != Availability::Drain
+            && self.services.iter().all(|service| meets(node.node, &service.spec.task))
     }
-
-    fn replicated(&self) -> impl Iterator<Item = &Volume> {
-        self.group.iter().copied().filter(|volume| volume.replication.is_some())
-    }
-
-    fn is_current_on(&self, volume: &Volume, node: NodeId) -> bool {
-        volume.node == node || self.view.state.failover_node(volume) == Some(node)
-    }
-
-    /// Whether a long-running service writes to one of the group's replicated volumes.
-    fn is_writer(&self, service: &Service) -> bool {
-        let writes = |volume: &Volume| {
-            let users = volume.users.iter().filter(|user| user.service == service.spec.name);
-            let mut written =
-                users.flat_map(|user| service.spec.written_data(service.id, user.slot));
-            written.any(|data| data.name == volume.copy.name)
-        };
-        !service.spec.mode.is_job() && self.replicated().any(writes)
-    }
-}
-
-/// Whether services could all start on a node. Placement, failover, handover and therefore
-/// rehearsals share this test.
-fn can_start(node: &Board<'_>, services: &[&Service]) -> bool {
-    let (state, mut needed) = (node.cluster, Resources::default());
-    for service in services {
-        let spec = &service.spec.task;
-        if !meets(node.node, spec) || is_barred(node, spec) {
-            return false;
-        }
-        // A task that is already there has its reservation.
-        if !state.tasks_on(node.id).any(|task| task.service == service.id && task.is_alive())
-            && !service.is_stopped
-        {
-            needed.memory_bytes =
-                needed.memory_bytes.saturating_add(spec.resources.reserved_memory_bytes);
-            needed.nano_cpus = needed.nano_cpus.saturating_add(spec.resources.reserved_nano_cpus);
-        }
-    }
-    node.node.spec.availability != Availability::Drain
-        && needed.memory_bytes <= node.free().memory_bytes
-        && needed.nano_cpus <= node.free().nano_cpus
 }
 
 fn unusable_since(node: &Board<'_>, copy: &Replica) -> Option<Timestamp> {
