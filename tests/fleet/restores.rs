@@ -45,6 +45,27 @@ volumes: {files: {}}
 secrets: {token: {file: token}}
 ";
 
+/// Like Redis, it saves its memory when it stops. It writes to its other volumes whenever it starts.
+const CACHE: &str = "
+services:
+  db:
+    image: busybox
+    stop_signal: SIGTERM
+    command:
+      - sh
+      - -c
+      - |
+        touch /data/rows /socket/lock || exit; rm /socket/lock; echo start >> /media/starts
+        memory=$$(cat /data/rows); trap 'echo $$memory > /data/rows; exit' TERM; sleep 1d & wait
+    volumes: ['data:/data', 'media:/media', 'socket:/socket']
+    deploy:
+      labels:
+        bramble.backup.command: cat /data/rows
+        bramble.backup.restore: ${RESTORE}
+        ${LABEL}: /data
+volumes: {data: {}, media: {}, socket: {}}
+";
+
 /// Runs a statement once the client is connected.
 fn query(project: &Project, statement: &str) -> String {
     let psql = "bramble exec wiki_db psql -U postgres wiki -Atc";
@@ -111,6 +132,33 @@ fn mistakes_in_dump_labels_lose_no_rows() {
         project.run(&format!("bramble stack restore wiki --overwrite {options}"));
         assert_eq!(query(project, "select count(*) from pages"), "100");
     }
+}
+
+#[test]
+fn a_dump_changes_only_its_own_volume_and_its_server_cannot_overwrite_it() {
+    let project = Project::new(1);
+    let deploy = |label: &str, restore: &str| {
+        project.write("cache/compose.yaml", &CACHE.replace("${LABEL}", label));
+        project.run(&format!("cd cache && RESTORE='{restore}' bramble stack deploy 2>&1"))
+    };
+    let read = |path: &str| project.run(&format!("cat ../1/data/volumes/cache_{path}"));
+    let restore = "bramble volume restore cache_data rows.dump --stop";
+    project.write("rows.dump", "saved");
+
+    deploy("unrelated", "cat > /data/rows");
+    project.refused(&format!("{restore} --empty"), "would delete the files of");
+    project.run(restore);
+    assert_eq!(read("data/data/rows"), "saved");
+
+    let output = deploy("bramble.backup.dumps", "echo ERROR 1062 2>&1");
+    assert!(output.contains("redirects its error output"), "{output}");
+    project.run("bramble volume backup cache_data --to files.tar && tar -tf files.tar ./rows");
+    project.run("bramble stack stop cache");
+    let starts = read("media/data/starts");
+    let output = project.refused(restore, "reported errors: ERROR 1062");
+    assert!(output.contains("writes to /media, add that"), "{output}");
+    assert!(!output.contains("had exited"), "{output}");
+    assert_eq!(read("media/data/starts"), starts);
 }
 
 #[test]

@@ -58,6 +58,13 @@ fn device(options: &Labels) -> Option<String> {
     Some(format!("{server}{}", normalize(options.get("device")?)))
 }
 
+impl Mount {
+    /// Whether it is a named volume, a share, or a path that is not a system path.
+    pub fn has_persistent_files(&self) -> bool {
+        MountedData::of(self, (ServiceId::default(), ""), Slot::Replica(1)).is_some()
+    }
+}
+
 impl ServiceSpec {
     /// Whether it has the label [`OVERLAP_LABEL`].
     pub fn allows_overlap(&self) -> bool {

@@ -80,6 +80,45 @@ pub(super) fn assign_loaders(
     Ok(())
 }
 
+/// Refuses to empty several volumes for one dump, unless a label says that the dump holds them all.
+pub(super) fn check_emptied(state: &ClusterState, parts: &[RestorePart]) -> Result<(), String> {
+    let is_guess = |part: &&RestorePart| {
+        let service = part.loader.as_ref().and_then(|(name, _)| state.service_by_name(name));
+        part.source == RestoreSource::SharedDump
+            && service.is_some_and(|service| !service.spec.labels.contains_key(BACKUP_DUMPS_LABEL))
+    };
+    let Some(guessed) = parts.iter().find(is_guess) else { return Ok(()) };
+    let emptied =
+        parts.iter().filter(|part| part.loader == guessed.loader && part.existing.is_some());
+    let names = Vec::from_iter(emptied.map(|part| part.name.as_str()));
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "--empty would delete the files of {}, which the dump may not contain: list the database's \
+         mounts in the label {BACKUP_DUMPS_LABEL}; nothing was changed",
+        names.join(" and ")
+    ))
+}
+
+/// Whether a restore command only puts files in place, as `cat > /data/dump.rdb` does. A running
+/// server would overwrite them with its own data when it stops.
+pub fn only_writes_files(command: &str) -> bool {
+    const PROGRAMS: [&str; 19] = [
+        "bunzip2", "cat", "cd", "chmod", "chown", "cp", "dd", "gunzip", "gzip", "mkdir", "mv",
+        "rm", "tar", "tee", "unxz", "unzstd", "xz", "zcat", "zstd",
+    ];
+    let command = command.replace(">&", ">");
+    let mut programs =
+        command.split(['|', ';', '&', '\n']).flat_map(|part| part.split_whitespace().next());
+    programs.all(|program| PROGRAMS.contains(&program)) && !command.contains(['`', '('])
+}
+
+/// Whether a restore command redirects its standard error, where SQL clients report failures.
+pub fn redirects_errors(command: &str) -> bool {
+    command.contains("2>") || command.contains("&>")
+}
+
 fn written<'a>(
     state: &ClusterState,
     service: &'a Service,
@@ -158,6 +197,19 @@ mod tests {
             ("REDIS0011", false),
         ] {
             assert_eq!(lacks_tables(dump.as_bytes()), expected, "{dump}");
+        }
+    }
+
+    #[test]
+    fn a_command_that_reaches_a_server_does_not_only_write_files() {
+        for (command, expected) in [
+            ("cat > /data/dump.rdb", true),
+            ("rm -f /data/*.aof; gunzip > /data/new 2>&1 && mv /data/new /data/dump.rdb", true),
+            ("gunzip | psql -U postgres", false),
+            ("cat > /tmp/dump && redis-cli --pipe < /tmp/dump", false),
+            ("cat > $(psql -Atc 'show data_directory')/dump", false),
+        ] {
+            assert_eq!(only_writes_files(command), expected, "{command}");
         }
     }
 

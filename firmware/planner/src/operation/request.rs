@@ -69,6 +69,9 @@ impl<'a> RestorePlanner<'a> {
         let parts = wanted.iter().map(|volume| self.resolve(volume, work.may_stop));
         let mut parts = parts.collect::<Result<Vec<_>, _>>()?;
         dump::assign_loaders(self.state, &mut parts)?;
+        if work.starts_empty {
+            dump::check_emptied(self.state, &parts)?;
+        }
         parts.sort_by(|one, other| one.name.cmp(&other.name));
         let mut placed = self.placed.clone();
         for mut part in parts {

@@ -26,7 +26,7 @@ pub struct Backup {
     /// VOLUME.tar.gz, or VOLUME.dump.gz for a dump)
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// Archive the files even if the label bramble.backup.command is set
+    /// Archive the files even if the label bramble.backup.command is set; implied by a .tar name
     #[arg(long)]
     files: bool,
     /// Run the scheduled backup now, to the target in the label bramble.backup.to
@@ -51,7 +51,8 @@ impl Backup {
             return Ok(());
         }
         let compression = self.to.as_deref().map_or("gzip", compression);
-        let query = place.query().with("compression", compression).with_flag("files", self.files);
+        let wants_files = self.files || self.to.as_deref().is_some_and(is_archive);
+        let query = place.query().with("compression", compression).with_flag("files", wants_files);
         let response = client.open(&place.path("/archive"), &query).await?;
         let content = response.headers().get(header::CONTENT_TYPE);
         let kind = if content.is_some_and(|it| it == "application/x-tar") { "tar" } else { "dump" };
@@ -84,6 +85,13 @@ pub(super) fn compression(file: &Path) -> &'static str {
         "zst" | "tzst" => "zstd",
         _ => "none",
     }
+}
+
+/// Whether a file name implies a tar archive.
+fn is_archive(file: &Path) -> bool {
+    let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let name = name.trim_end_matches(".gz").trim_end_matches(".zst");
+    [".tar", ".tgz", ".tzst"].iter().any(|extension| name.ends_with(extension))
 }
 
 /// Whether a file name implies a dump.

@@ -7,7 +7,7 @@ use std::{fs::File, io, time::Duration};
 
 use bramble_cluster::{BACKUP_RESTORE_LABEL, Mount, MountKind, operation::RestoreSource};
 use bramble_images::decompressed;
-use bramble_planner::operation::dump::{Diagnostic, diagnose};
+use bramble_planner::operation::dump::{Diagnostic, diagnose, only_writes_files, redirects_errors};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, BufReader, copy, sink},
     net::unix::pipe,
@@ -62,6 +62,14 @@ impl Loader {
         self.spec.mounts.iter().any(|mount| !mount.is_read_only && is_volume(mount))
     }
 
+    /// The same container without the service's program.
+    fn idle(&self) -> Self {
+        let mut idle = self.clone();
+        idle.spec.config.entrypoint = Some(vec!["sleep".to_owned(), i32::MAX.to_string()]);
+        (idle.spec.config.cmd, idle.spec.stop_grace_period) = (None, Some(Duration::ZERO));
+        idle
+    }
+
     /// Waits until the server accepts commands; false if the container exits first.
     ///
     /// Database images initialize with a temporary server, which listens on no external address.
@@ -102,6 +110,11 @@ impl Loader {
     /// Runs the restore command, and returns its harmless messages.
     async fn feed(&self, sandbox: &Sandbox, mut dump: File, is_raw: bool) -> Result<Vec<String>> {
         let (exec, stdin, stdout, stderr) = sandbox.exec(&self.restore).await?;
+        // `psql 2>&1` reports its errors on standard output.
+        let (stdout, stderr) = match self.restore.contains("2>&1") {
+            true => (stderr, stdout),
+            false => (stdout, stderr),
+        };
         bramble_threads::spawn(drain(stdout));
         let mut stdin = SyncIoBridge::new(stdin);
         let fed = on_thread(move || {
@@ -199,26 +212,30 @@ impl StagedVolume {
             written.await?;
         }
         let name = &self.part.name;
-        Ok(messages.iter().map(|line| format!("ignored while loading {name}: {line}")).collect())
+        let ignored = messages.iter().map(|line| format!("ignored while loading {name}: {line}"));
+        let unchecked = redirects_errors(&loader.restore).then(|| {
+            format!("check the data of {name}: {BACKUP_RESTORE_LABEL} redirects its error output")
+        });
+        Ok(ignored.chain(unchecked).collect())
     }
 
     async fn run_loader(&self, loader: &Loader, all: &[Self], dump: File) -> Result<Vec<String>> {
-        let mut sandbox = Sandbox::start(&self.backups, loader, all).await?;
+        let (idle, needs_server) = (loader.idle(), !only_writes_files(&loader.restore));
+        let first = if needs_server { loader } else { &idle };
+        let mut sandbox = Sandbox::start(&self.backups, first, all).await?;
         let mut exit = String::new();
-        if !loader.wait_until_ready(&sandbox).await {
+        if needs_server && !loader.wait_until_ready(&sandbox).await {
             // A program may need other services to start, although its restore command does not.
             exit = format!("; the service's program had exited: {}", sandbox.last_output());
-            let mut idle = loader.clone();
-            idle.spec.config.entrypoint = Some(vec!["sleep".to_owned(), i32::MAX.to_string()]);
-            (idle.spec.config.cmd, idle.spec.stop_grace_period) = (None, Some(Duration::ZERO));
             sandbox = Sandbox::start(&self.backups, &idle, all)
                 .await
                 .map_err(|error| explained(error, &exit))?;
         }
         // restic returns what the backup command wrote, so any compression is the command's own.
         let is_raw = matches!(self.part.source, RestoreSource::Offsite { .. });
+        let causes = exit + &sandbox.describe_read_only();
         let loaded =
-            loader.feed(&sandbox, dump, is_raw).await.map_err(|error| explained(error, &exit));
+            loader.feed(&sandbox, dump, is_raw).await.map_err(|error| explained(error, &causes));
         let stopped = sandbox.stop(loaded.is_ok()).await;
         loaded.and_then(|messages| stopped.map(|()| messages))
     }

@@ -7,8 +7,8 @@ use std::{
 };
 
 use bramble_cluster::{
-    CONTENT_ROOT, Digest, Labels, Mount, MountKind, Propagation, SUBPATH_LABEL, has_shared_options,
-    plain_options,
+    BACKUP_DUMPS_LABEL, CONTENT_ROOT, Digest, Labels, Mount, MountKind, Propagation, SUBPATH_LABEL,
+    has_shared_options, plain_options,
 };
 use bramble_containers::{ContainerFile, LogQuery, prepare_subpath};
 use bramble_workload::{EffectiveSpec, HostConfig, Workload};
@@ -48,6 +48,8 @@ pub(super) struct Sandbox {
     pid: u32,
     started: Instant,
     grace: Option<Duration>,
+    /// The writable mounts that the restore does not replace.
+    read_only: Vec<String>,
 }
 
 impl Sandbox {
@@ -58,8 +60,11 @@ impl Sandbox {
     ) -> Result<Self> {
         let mut container = TemporaryContainer::new(backups.engine.clone())?;
         let (rootfs, mut spec) = (container.mount(loader.image).await?, loader.spec.clone());
+        let mut read_only = Vec::new();
         for mount in &mut spec.mounts {
+            let was_writable = !mount.is_read_only;
             redirect(backups, mount, staged, (&mut container, &rootfs)).await?;
+            read_only.extend((was_writable && mount.is_read_only).then(|| mount.target.clone()));
         }
         let own_names =
             loader.names.iter().chain([&spec.config.hostname]).filter(|name| !name.is_empty());
@@ -71,7 +76,17 @@ impl Sandbox {
             (spec.stop_grace_period, container.workload(spec, rootfs, "none").await?);
         let (container, pid) =
             container.start(Workload { files: loader.files.clone(), ..workload }).await?;
-        Ok(Self { container, pid, started: Instant::now(), grace })
+        Ok(Self { container, pid, started: Instant::now(), grace, read_only })
+    }
+
+    /// A possible cause of a failed load; empty if no mount was made read-only.
+    pub(super) fn describe_read_only(&self) -> String {
+        match self.read_only.join(", ").as_str() {
+            "" => String::new(),
+            targets => format!(
+                "; if the database writes to {targets}, add that to the label {BACKUP_DUMPS_LABEL}"
+            ),
+        }
     }
 
     pub(super) fn age(&self) -> Duration {
@@ -129,8 +144,8 @@ impl Sandbox {
     }
 }
 
-/// Points a mount at staged files. One whose data is not on this node gets a temporary volume, so
-/// that no empty volume takes its name.
+/// Points a mount at staged files. Other data becomes read-only, because no undo would cover it. A
+/// mount without data on this node gets a temporary volume, so that no empty volume takes its name.
 async fn redirect(
     backups: &Backups,
     mount: &mut Mount,
@@ -138,8 +153,8 @@ async fn redirect(
     (container, rootfs): (&mut TemporaryContainer, &Path),
 ) -> Result<()> {
     let mut subpath = mount.label(SUBPATH_LABEL).unwrap_or_default().to_owned();
-    let mut seed = None;
-    let (volume, exists) = match &mut mount.kind {
+    let (mut seed, is_exposed) = (None, !mount.is_read_only && mount.has_persistent_files());
+    let (volume, exists, directory) = match &mut mount.kind {
         MountKind::Tmpfs { .. } => return Ok(()),
         MountKind::Bind { source, .. } => {
             let path = backups.bind_directory(source);
@@ -147,17 +162,20 @@ async fn redirect(
                 Some((volume, path.strip_prefix(volume.directory.as_ref()?).ok()?))
             });
             subpath.extend(found.map(|(_, below)| below.to_string_lossy()));
-            (found.map(|(volume, _)| volume), path.exists())
+            (found.map(|(volume, _)| volume), path.exists(), Some(path))
         }
         MountKind::Volume { name, options, is_not_filled, .. } => {
             *options = plain_options(options);
             seed = (!*is_not_filled && subpath.is_empty())
                 .then(|| (rootfs.to_owned(), PathBuf::from(&mount.target)));
-            let exists =
-                has_shared_options(options) || backups.engine.volumes().find(name).await.is_some();
-            (staged.iter().find(|volume| volume.part.name == *name), exists)
+            let found = backups.engine.volumes().find(name).await;
+            let exists = has_shared_options(options) || found.is_some();
+            let plain = found.filter(|volume| volume.options.is_empty()).map(|volume| volume.path);
+            (staged.iter().find(|volume| volume.part.name == *name), exists, plain)
         }
     };
+    // A stopped server leaves an empty directory for its socket, and must be able to write there.
+    let is_empty = is_exposed && on_thread(move || Ok(is_empty_directory(directory))).await?;
     let content = match mount.content_image() {
         Some(image) if backups.engine.runtime().images.find(image).is_some() => {
             Some(container.mount(image).await?)
@@ -174,7 +192,10 @@ async fn redirect(
             }
             volume.replacement.files()
         }
-        (None, _) if exists => return Ok(()),
+        (None, _) if exists && !is_empty => {
+            mount.is_read_only |= is_exposed;
+            return Ok(());
+        }
         (None, Some(root)) => {
             subpath = format!("{CONTENT_ROOT}/{subpath}");
             root
@@ -193,4 +214,8 @@ async fn redirect(
     let source = source.await?.to_string_lossy().into_owned();
     mount.kind = MountKind::Bind { source, propagation: Propagation::Private };
     Ok(())
+}
+
+fn is_empty_directory(path: Option<PathBuf>) -> bool {
+    path.is_some_and(|path| fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none()))
 }
