@@ -3,6 +3,8 @@
 //! A node leaves an empty marker file with a random name in the target. Unlike a device or inode
 //! number, it is stable on every file system and across reboots.
 
+use std::{fs, os::unix::fs::MetadataExt, path::Path};
+
 use bramble_cluster::BackupTarget;
 
 use super::{
@@ -11,6 +13,9 @@ use super::{
     repository::Repository,
     state::Markers,
 };
+
+/// By convention, the directories below these are mount points.
+const MOUNT_PARENTS: [&str; 3] = ["/mnt", "/media", "/run/media"];
 
 impl Backups {
     /// Accepts the disk that a target of this node has now. Earlier external disks stay accepted,
@@ -46,11 +51,13 @@ impl Backups {
             && !is_marked
             && self.can_be_mounted(target).await
             && self.is_own_disk(target).await;
-        let failed = cannot(format!("read {location}"));
+        let (failed, named) = (cannot(format!("read {location}")), target.clone());
         let (is_recognized, repository) = on_thread(move || {
             let is_recognized = match markers {
                 Some(markers) => repository.has_any(markers.keys()),
-                None if needs_backups => repository.list().map(|stored| !stored.is_empty()),
+                None if needs_backups || awaits_mount(&named) => {
+                    repository.list().map(|stored| !stored.is_empty())
+                }
                 None => Ok(true),
             };
             Ok((is_recognized.map_err(failed)?, repository))
@@ -106,8 +113,53 @@ impl Backups {
         let node = map.boards.get(&self.cluster.node());
         let option = node.map(|node| format!(" --node {}", node.hostname)).unwrap_or_default();
         BackupError::Conflict(format!(
-            "the disk or share of {location} is not mounted; if you replaced it, run `bramble volume \
-             accept-target {location}{option}`"
+            "the disk or share of {location} is not mounted; to use what is there now, run `bramble \
+             volume accept-target {location}{option}`"
         ))
+    }
+}
+
+/// Whether a directory is meant to be on a disk or share that is not mounted. Blocks.
+fn awaits_mount(target: &BackupTarget) -> bool {
+    let BackupTarget::Folder(path) = target else { return false };
+    let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
+    let table = fs::read_to_string("/etc/fstab").unwrap_or_default();
+    mount_points(&table, Path::new(path))
+        .any(|point| point.parent().is_some_and(|parent| device(parent) == device(Path::new(path))))
+}
+
+/// The ancestors of `path` below which convention or the table `fstab` expects another file system.
+fn mount_points<'a>(fstab: &'a str, path: &'a Path) -> impl Iterator<Item = &'a Path> {
+    path.ancestors().filter(move |ancestor| {
+        let entries = fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
+        let mut listed =
+            entries.filter_map(|line| match Vec::from_iter(line.split_whitespace())[..] {
+                // A bind mount can be on the same file system as its parent.
+                [_, point, kind, ..] if kind != "none" => Some(point.replace("\\040", " ")),
+                _ => None,
+            });
+        MOUNT_PARENTS.iter().any(|parent| Path::new(parent) == *ancestor)
+            || listed.any(|point| Path::new(&point) == *ancestor)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mount_points_come_from_the_table_and_from_convention() {
+        let fstab =
+            "# /dev/sdb1 /srv ext4\nnas:/home /srv/my\\040nas/ nfs noauto\n/a /opt none bind";
+        for (path, expected) in [
+            ("/srv/my nas/backups", vec!["/srv/my nas"]),
+            ("/mnt/usb/backups", vec!["/mnt"]),
+            ("/srv/backups", vec![]),
+            ("/opt/backups", vec![]),
+            ("/mntx", vec![]),
+        ] {
+            let found = Vec::from_iter(mount_points(fstab, Path::new(path)));
+            assert_eq!(found, Vec::from_iter(expected.into_iter().map(Path::new)), "{path}");
+        }
     }
 }
