@@ -64,7 +64,8 @@ fn failed_and_interrupted_attempts_are_not_backups() {
     project.run(DATABASE);
     let first = project.run(&offsite("enable --keep 1 --keep-weekly 0 --max-pause 10s"));
     site.exec("db", "touch /db/fail");
-    project.refused("bramble offsite run", "exited with status 1");
+    let output = project.refused("bramble offsite run", "exited with status 1");
+    assert!(output.contains("rows was saved as files"), "{output}");
     project.await_output("bramble why", "rows has the data of an earlier backup");
     assert_ne!(project.run("bramble offsite ls -q"), first);
 

@@ -19,25 +19,32 @@ fn snapshots(site: &Site) -> [String; 3] {
 }
 
 #[test]
-fn a_hanging_application_keeps_its_previous_set_and_is_retried_alone() {
+fn an_application_whose_dump_hangs_is_saved_as_files_and_retried_alone() {
     let disk = tempfile::tempdir().unwrap();
     let site = Site::new(2, disk.path());
     let project = &site.project;
     let shop = Shop::deploy(project, 1, 2);
     project.run("bramble stack backup shop");
     project.run("bramble service create --name notes --mount src=notes,dst=/notes busybox");
+    project.run("bramble service create --name wiki --mount src=wiki,dst=/wiki busybox");
     project.run(&offsite("enable"));
     let first = snapshots(&site);
 
     shop.set_hanging(true);
     project.refused("bramble offsite run", "wrote nothing for 8s");
     let partial = snapshots(&site);
+    assert!((0..3).all(|index| partial[index] != first[index]), "{first:?}, {partial:?}");
+    // A retry may keep the data of `notes`, but not that of the service which changed meanwhile.
+    project.run("bramble exec wiki touch /wiki/migrated");
+    project.run("bramble service update --env-add VERSION=2 wiki");
     shop.set_hanging(false);
-    assert!(partial[..2] == first[..2] && partial[2] != first[2], "{first:?}, {partial:?}");
     shop.await_progress();
     project.run("until ! bramble offsite status | grep -q Warning; do sleep 1; done");
     let retried = snapshots(&site);
-    assert!(retried[0] != first[0] && retried[1] != first[1] && retried[2] == partial[2]);
+    assert!(retried[0] != partial[0] && retried[1] != partial[1] && retried[2] == partial[2]);
+    let output = project.run("bramble offsite restore --volume wiki --overwrite 2>&1");
+    assert!(output.contains("the data of volume notes is from"), "{output}");
+    project.await_output("bramble exec wiki ls /wiki", "migrated");
 
     let tasks = project.run("docker service ps -q shop_app | wc -l");
     assert_eq!(tasks, "1", "a restart would leave a file without a row");

@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bramble_cluster::{
     BACKUP_COMMAND_LABEL, BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL, BACKUP_RESTORE_LABEL,
     BACKUP_TARGET_LABEL, BackupTarget, ClusterState, DataSource, Labels, NodeId, Service, Slot,
-    Volume, VolumeId,
+    Timestamp, Volume, VolumeId,
 };
 
 use super::offsite::current_volume;
+use crate::operation::dump::redirects_errors;
 
 /// Volumes that must be consistent with each other.
 #[derive(Debug, Default)]
@@ -61,6 +62,26 @@ impl Group<'_> {
             now.is_some_and(|now| now.node == volume.node && !now.is_superseded)
         };
         self.volumes.iter().all(is_in_place) && tasks(planned) == tasks(current)
+    }
+
+    /// Whether a service or a stack was deployed after `time`, so that older data may not suit it.
+    pub fn was_deployed_after(&self, state: &ClusterState, time: Timestamp) -> bool {
+        let services = self.slots.iter().filter_map(|(name, _)| state.service_by_name(name));
+        let members = self.stacks.iter().flat_map(|stack| state.services_of(stack));
+        let stacks = self.stacks.iter().filter_map(|stack| state.stacks().get(*stack));
+        services
+            .map(|service| service.updated_at)
+            .chain(members.map(|service| service.updated_at))
+            .chain(stacks.filter_map(|stack| Some(stack.revisions.last()?.created_at)))
+            .any(|deployed| deployed > time)
+    }
+
+    /// Whether a service has a dump command.
+    pub fn has_dump(&self, state: &ClusterState) -> bool {
+        let services = self.slots.iter().filter_map(|(name, _)| state.service_by_name(name));
+        let volumes = self.volumes.iter().map(|volume| &volume.copy.labels);
+        let mut labels = services.map(|service| &service.spec.labels).chain(volumes);
+        labels.any(|labels| labels.get(BACKUP_COMMAND_LABEL).is_some_and(|text| !text.is_empty()))
     }
 
     fn sort(&mut self) {
@@ -193,7 +214,7 @@ pub(super) fn is_excluded(
             || !dumped_names(state, service, slot).contains(&source.name))
 }
 
-/// Warns of the entries in a service's backup labels that name none of its mounts.
+/// Warns of likely mistakes in a service's backup labels.
 pub fn label_warnings(service: &Service) -> Vec<String> {
     let mounts = &service.spec.task.container.mounts;
     let data = Vec::from_iter(service.spec.mounted_data(service.id, Slot::Replica(1)));
@@ -203,6 +224,12 @@ pub fn label_warnings(service: &Service) -> Vec<String> {
         let unknown =
             entries(service, label).filter(|entry| !names.clone().any(|name| is_same(entry, name)));
         warnings.extend(unknown.map(|entry| format!("`{entry}` in {label} matches no mount")));
+    }
+    if service.spec.labels.get(BACKUP_RESTORE_LABEL).is_some_and(|text| redirects_errors(text)) {
+        warnings.push(format!(
+            "{BACKUP_RESTORE_LABEL} redirects its error output, so a restore may not notice failed \
+             statements"
+        ));
     }
     warnings
 }

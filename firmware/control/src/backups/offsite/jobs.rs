@@ -38,6 +38,9 @@ pub struct SaveJob {
     pub(super) max_pause: Duration,
     /// Leaders of earlier releases send none.
     pub(super) participant: Option<Participant>,
+    /// Whether databases are saved as files, because a dump has failed.
+    #[serde(default)]
+    pub(super) skips_dumps: bool,
 }
 
 /// What restic needs to read a repository on this node.
@@ -98,7 +101,10 @@ impl SaveJob {
     pub async fn run(self, control: &Arc<Control>) -> Result<SavedGroup, ControlError> {
         let setup = self.remote.setup(control).await?;
         let volumes = parse_ids(&self.volumes)?;
-        Ok(local(control).save_offsite(&setup, &volumes, self.max_pause, self.participant).await?)
+        let Self { max_pause, participant, skips_dumps, .. } = self;
+        Ok(local(control)
+            .save_offsite(&setup, &volumes, max_pause, participant, skips_dumps)
+            .await?)
     }
 
     pub(super) async fn run_on(

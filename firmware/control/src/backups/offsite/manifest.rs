@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bramble_api_types::json::rfc3339;
 use bramble_cluster::Timestamp;
 use bramble_storage::backup::offsite::{Restic, SavedVolume};
 use serde::{Deserialize, Serialize};
@@ -53,6 +54,12 @@ impl Manifest {
         }
         serde_json::from_slice(&bytes)
             .map_err(|error| ControlError::BadRequest(format!("invalid manifest: {error}")))
+    }
+
+    /// Names the time of a volume's data, if the backup of `created_at` took it from an earlier one.
+    pub(super) fn age_notice(&self, volume: &SavedVolume, created_at: Timestamp) -> Option<String> {
+        let read_at = self.saved_at.get(&volume.id.to_string()).filter(|at| **at < created_at)?;
+        Some(format!("the data of volume {} is from {}", volume.name, rfc3339(*read_at)))
     }
 
     /// The oldest format that can describe it. Format 2 adds volumes with a snapshot of changes.

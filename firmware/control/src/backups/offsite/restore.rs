@@ -131,7 +131,11 @@ impl<'a> Reader<'a> {
             .progress(format!("reading backup {:.8} of {}", backup.id, rfc3339(backup.created_at)))
             .await;
         let manifest = Manifest::read(&restic, &backup.id).await?;
-        for warning in &manifest.warnings {
+        let ages = manifest
+            .volumes
+            .iter()
+            .filter_map(|saved| manifest.age_notice(saved, backup.created_at));
+        for warning in [manifest.warnings.clone(), ages.collect()].concat() {
             events.progress(format!("warning: {warning}")).await;
         }
         let (id, is_own) = (backup.id.clone(), backup.cluster == remote.cluster);

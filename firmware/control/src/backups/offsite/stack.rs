@@ -1,7 +1,7 @@
 //! Reads one stack from an off-site backup of the whole cluster.
 
 use bramble_api_types::{json::rfc3339, stack_restore::StackRestore};
-use bramble_cluster::{ClusterState, OffsiteRepository};
+use bramble_cluster::{ClusterState, OffsiteRepository, Timestamp};
 use bramble_planner::backup::offsite::{backups, descends_from, select};
 use bramble_recovery::decode_state;
 use bramble_storage::backup::offsite::Restic;
@@ -25,6 +25,7 @@ pub(crate) struct OffsiteStack {
     /// The cluster's objects at that time.
     pub(crate) state: ClusterState,
     pub(crate) repository: OffsiteRepository,
+    created_at: Timestamp,
     stack: String,
     restic: Restic,
     manifest: Manifest,
@@ -56,6 +57,7 @@ impl OffsiteStack {
                     origin,
                     state,
                     repository: remote.repository,
+                    created_at: backup.created_at,
                     stack,
                     restic,
                     manifest,
@@ -86,7 +88,10 @@ impl OffsiteStack {
             warnings.extend(warning.cloned());
             let entries =
                 self.manifest.volumes.iter().filter(|saved| descends_from(volume, saved.id));
-            match (entries.max_by_key(|saved| saved.id == volume.copy.id), warning) {
+            let saved = entries.max_by_key(|saved| saved.id == volume.copy.id);
+            warnings
+                .extend(saved.and_then(|saved| self.manifest.age_notice(saved, self.created_at)));
+            match (saved, warning) {
                 (Some(saved), _) => volumes.push(WantedVolume {
                     name: name.clone(),
                     saved: Some(volume.copy.id),

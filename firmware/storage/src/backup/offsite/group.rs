@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::VolumeId;
+use bramble_cluster::{BACKUP_COMMAND_LABEL, VolumeId};
 use bramble_images::Compression;
 use tokio::{sync::mpsc, time::sleep};
 use tokio_util::io::SyncIoBridge;
@@ -31,8 +31,13 @@ impl Backups {
         volumes: &[VolumeId],
         max_pause: Duration,
         participant: Option<Participant>,
+        skips_dumps: bool,
     ) -> Result<SavedGroup> {
-        let moment = self.plan_moment(self.sources(volumes).await?, participant).await?;
+        let mut sources = self.sources(volumes).await?;
+        for source in sources.iter_mut().filter(|_| skips_dumps) {
+            source.labels.remove(BACKUP_COMMAND_LABEL);
+        }
+        let moment = self.plan_moment(sources, participant).await?;
         // The container's mounts must not delay a move or a failover.
         let moved = async {
             while volumes.iter().all(|id| self.local_name(*id).is_some()) {

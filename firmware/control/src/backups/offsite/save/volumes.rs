@@ -1,5 +1,5 @@
-//! Saves each application. One that fails keeps its previous snapshots, which are consistent with
-//! each other, and does not stop the others.
+//! Saves each application. One that fails is saved without its dumps or else keeps its previous
+//! snapshots, which are consistent with each other. It does not stop the others.
 
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ const VOLUMES_TIMEOUT: Duration = Duration::from_secs(22 * 3_600);
 struct Limits {
     max_pause: Duration,
     deadline: Instant,
+    skips_dumps: bool,
 }
 
 impl Draft<'_> {
@@ -35,9 +36,10 @@ impl Draft<'_> {
         settings: &OffsiteSettings,
     ) -> Result<(), ControlError> {
         let max_pause = Duration::from_secs(settings.max_pause_seconds);
-        let limits = Limits { max_pause, deadline: Instant::now() + VOLUMES_TIMEOUT };
+        let deadline = Instant::now() + VOLUMES_TIMEOUT;
+        let limits = Limits { max_pause, deadline, skips_dumps: false };
         for group in contents(state, &settings.exclude) {
-            if self.is_retry && group.volumes.iter().all(|volume| self.was_saved(volume)) {
+            if self.is_retry && self.is_up_to_date(state, &group) {
                 for volume in &group.volumes {
                     self.carry_forward(volume);
                 }
@@ -55,13 +57,13 @@ impl Draft<'_> {
         &mut self,
         state: &ClusterState,
         group: &Group<'_>,
-        Limits { max_pause, deadline }: Limits,
+        Limits { max_pause, deadline, skips_dumps }: Limits,
     ) -> Result<(), ControlError> {
         let (control, remote) = (self.control, &self.remote);
         let started = (control.cluster.now)();
         let jobs = coordinator::capture(control, state, group, |node, volumes, participant| {
             let participant = Some(participant);
-            SaveJob { remote: remote.clone(), volumes, max_pause, participant }
+            SaveJob { remote: remote.clone(), volumes, max_pause, participant, skips_dumps }
                 .run_on(control, node)
         });
         let parts = timeout_at(deadline.min(Instant::now() + GROUP_TIMEOUT), jobs).await;
@@ -87,15 +89,22 @@ impl Draft<'_> {
     ) -> Result<String, ControlError> {
         // Without the previous manifest, retention could delete a volume's last copy.
         let separate = self.previous.as_ref().map_err(Clone::clone)?.separate.clone();
+        // A retry only tries the dumps again, or each would expire an older backup.
+        let has_files = !self.is_retry
+            && group.has_dump(state)
+            && self.save_group(state, group, Limits { skips_dumps: true, ..limits }).await.is_ok();
         let mut effects = Vec::new();
         for &volume in &group.volumes {
             let id = volume.copy.id.to_string();
-            let is_separate = separate.contains(&id) || self.earlier(volume).is_none();
+            let is_separate =
+                !has_files && (separate.contains(&id) || self.earlier(volume).is_none());
             self.manifest.separate.extend(is_separate.then(|| id.clone()));
             self.manifest.failed.insert(id);
             let alone = groups(state, [volume]).remove(0);
             let may_try = is_separate && !self.is_retry && group.volumes.len() > 1;
-            let effect = if may_try && self.save_group(state, &alone, limits).await.is_ok() {
+            let effect = if has_files {
+                "was saved as files"
+            } else if may_try && self.save_group(state, &alone, limits).await.is_ok() {
                 "was saved separately"
             } else if self.carry_forward(volume) {
                 "has the data of an earlier backup"
@@ -113,14 +122,18 @@ impl Draft<'_> {
         own.or_else(|| all.iter().find(|saved| descends_from(volume, saved.id)))
     }
 
-    /// Whether the previous backup saved a volume together with its group.
-    fn was_saved(&self, volume: &Volume) -> bool {
-        let id = volume.copy.id;
-        self.earlier(volume).is_some_and(|saved| saved.id == id)
-            && self
-                .previous
-                .as_ref()
-                .is_ok_and(|previous| !previous.failed.contains(&id.to_string()))
+    /// Whether the previous backup saved a whole group, under the definition that it has now.
+    fn is_up_to_date(&self, state: &ClusterState, group: &Group<'_>) -> bool {
+        let Ok(previous) = &self.previous else { return false };
+        group.volumes.iter().all(|volume| {
+            let id = volume.copy.id.to_string();
+            self.earlier(volume).is_some_and(|saved| saved.id == volume.copy.id)
+                && !previous.failed.contains(&id)
+                && previous
+                    .saved_at
+                    .get(&id)
+                    .is_some_and(|at| !group.was_deployed_after(state, *at))
+        })
     }
 
     /// Returns whether the previous backup has the volume.
