@@ -145,7 +145,8 @@ fn a_dump_changes_only_its_own_volume_and_its_server_cannot_overwrite_it() {
     let restore = "bramble volume restore cache_data rows.dump --stop";
     project.write("rows.dump", "saved");
 
-    deploy("unrelated", "cat > /data/rows");
+    let output = deploy("unrelated", "cat > /data/rows");
+    assert!(output.contains("bramble.backup.command is not used"), "{output}");
     project.refused(&format!("{restore} --empty"), "would delete the files of");
     project.run(restore);
     assert_eq!(read("data/data/rows"), "saved");
@@ -203,6 +204,28 @@ fn an_application_is_switched_together_after_a_crash_or_gets_its_data_back() {
             expect("saved");
         }
     }
+}
+
+#[test]
+fn a_stack_restore_leaves_the_volume_of_another_stack_alone() {
+    let project = Project::new(1);
+    let stack = |mounts, volumes| {
+        format!(
+            "services: {{app: {{image: busybox, volumes: [{mounts}]}}}}\nvolumes: {{{volumes}}}"
+        )
+    };
+    project.write("photos/compose.yaml", &stack("'files:/files'", "files: {}"));
+    let volumes = "own: {}, photos_files: {external: true}";
+    project.write("viewer/compose.yaml", &stack("'own:/own', 'photos_files:/files'", volumes));
+    project.run("(cd photos && bramble stack deploy) && cd viewer && bramble stack deploy");
+    let write = |text| format!("bramble exec viewer_app sh -c 'echo {text} | tee /own/a /files/a'");
+    project.run(&write("saved"));
+    let output = project.run("bramble stack backup viewer --to nas:home 2>&1");
+    assert!(output.contains("may be lost together with photos_files, viewer_own"), "{output}");
+    project.run(&write("newer"));
+    let output = project.run("bramble stack restore viewer --overwrite 2>&1");
+    assert!(output.contains("photos_files keeps its data"), "{output}");
+    assert_eq!(project.run("bramble exec viewer_app cat /own/a /files/a"), "saved\nnewer");
 }
 
 #[test]

@@ -43,6 +43,8 @@ pub async fn start(
         })?;
     }
 
+    keep_foreign_volumes(&control.cluster.state(), name, &mut saved);
+
     // Refusals come before the import, which can take minutes.
     let (_, after, _) = plan(&control, name, &saved, &request).await?;
     let work = Restore { may_stop: request.overwrite, ..Restore::default() };
@@ -123,6 +125,24 @@ fn require_consent(
     Err(format!(
         "stack {name} exists: add --overwrite to replace it and its data, or restore under another name with --as; nothing was changed"
     ))
+}
+
+/// Leaves out the available volumes of other stacks, whose remaining data would not match them.
+fn keep_foreign_volumes(state: &ClusterState, name: &str, saved: &mut SavedStack) {
+    let warnings = &mut saved.warnings;
+    saved.volumes.retain(|wanted| {
+        let volumes = state.volumes().named(&wanted.name);
+        let mut available = volumes.filter(|volume| state.volume_outage(volume).is_none());
+        let owner = available.find_map(|volume| {
+            let owner = volume.copy.labels.get(STACK_LABEL).filter(|owner| *owner != name)?;
+            let users = state.services_using(volume);
+            users.iter().any(|user| user.spec.stack() == Some(owner)).then_some(owner)
+        });
+        warnings.extend(owner.map(|owner| {
+            format!("volume {} keeps its data, because it belongs to stack {owner}", wanted.name)
+        }));
+        owner.is_none()
+    });
 }
 
 /// Fails if one of a copy's new names belongs to another application.

@@ -39,7 +39,8 @@ pub(super) fn review(
             spec,
         );
         let twin = handover::twin_warning(after, spec, |other| other.spec.stack() == Some(stack));
-        let found = [sidecar, order, twin].into_iter().flatten().chain(label_warnings(service));
+        let found =
+            [sidecar, order, twin].into_iter().flatten().chain(label_warnings(after, service));
         warnings.extend(found.map(|warning| format!("{name}: {warning}")));
         for port in &spec.endpoint.ports {
             for ip in port.host_ips.iter().filter(|ip| !can_publish_on(after, **ip)) {

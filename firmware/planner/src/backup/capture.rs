@@ -215,7 +215,7 @@ pub(super) fn is_excluded(
 }
 
 /// Warns of likely mistakes in a service's backup labels.
-pub fn label_warnings(service: &Service) -> Vec<String> {
+pub fn label_warnings(state: &ClusterState, service: &Service) -> Vec<String> {
     let mounts = &service.spec.task.container.mounts;
     let data = Vec::from_iter(service.spec.mounted_data(service.id, Slot::Replica(1)));
     let names = data.iter().map(|data| &data.name).chain(mounts.iter().map(|mount| &mount.target));
@@ -224,6 +224,15 @@ pub fn label_warnings(service: &Service) -> Vec<String> {
         let unknown =
             entries(service, label).filter(|entry| !names.clone().any(|name| is_same(entry, name)));
         warnings.extend(unknown.map(|entry| format!("`{entry}` in {label} matches no mount")));
+    }
+    let is_unused = method(&service.spec.labels, true) != Method::Files
+        && service.spec.task.writes_data()
+        && dumped_names(state, service, Slot::Replica(1)).is_empty();
+    if is_unused {
+        warnings.push(format!(
+            "{BACKUP_COMMAND_LABEL} is not used, and the volumes are saved as files: list the \
+             database's mounts in {BACKUP_DUMPS_LABEL}"
+        ));
     }
     if service.spec.labels.get(BACKUP_RESTORE_LABEL).is_some_and(|text| redirects_errors(text)) {
         warnings.push(format!(

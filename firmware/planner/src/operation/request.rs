@@ -150,7 +150,13 @@ impl<'a> RestorePlanner<'a> {
             }
             _ => return Ok(part),
         };
-        Err(format!("volume {name} on {} {reason}; nothing was changed", volume.hostname))
+        let users = state.services_using(volume);
+        let stacks: BTreeSet<_> = users.iter().filter_map(|user| user.spec.stack()).collect();
+        let shared = match Vec::from_iter(stacks).join(", ").as_str() {
+            "" => String::new(),
+            stacks => format!(" (it is used by {stacks})"),
+        };
+        Err(format!("volume {name} on {} {reason}{shared}; nothing was changed", volume.hostname))
     }
 
     /// A warning if part of the application's data stays as it is.

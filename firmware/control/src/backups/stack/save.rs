@@ -27,9 +27,10 @@ use super::{
 };
 use crate::{
     Control, ControlError,
-    backups::{coordinator, local, location},
+    backups::{coordinator, local, location, protection},
     cluster_backup,
     transfers::PROGRESS_LINES,
+    volumes::listing,
 };
 
 /// Ends a backup whose target hangs.
@@ -109,7 +110,31 @@ async fn run(
     };
     let backup = Draft { control, state, stack, group, target, holders, events }.save().await?;
     tracing::info!(name = backup.contents.name, "stack backup finished");
+    if !is_scheduled {
+        warn_of_exposure(control, &backup, events).await;
+    }
     Ok(StackBackupEvent::Done(Box::new(backup)))
+}
+
+/// Names the volumes whose new backup would be lost with them. A schedule has health warnings instead.
+async fn warn_of_exposure(
+    control: &Arc<Control>,
+    backup: &StackBackup,
+    events: &mpsc::Sender<StackBackupEvent>,
+) {
+    let (map, saved) = (control.node.network_map(), &backup.contents.volumes);
+    let records = saved.iter().filter_map(|volume| map.volumes.get(&volume.id.parse().ok()?));
+    let mut volumes = Vec::from_iter(records.map(|record| listing::recorded(&map, record)));
+    protection::assess(control, &mut volumes).await;
+    volumes.retain(|volume| {
+        let surviving = volume.surviving_backup.as_ref();
+        saved.iter().all(|new| surviving.is_none_or(|found| found.name != new.file))
+    });
+    let names = Vec::from_iter(volumes.iter().map(|volume| volume.name.as_str())).join(", ");
+    if !names.is_empty() {
+        let remedy = "use a target on another node, disk or share";
+        report(events, format!("warning: this backup may be lost together with {names}: {remedy}"));
+    }
 }
 
 impl Draft<'_> {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use bramble_api_types::json::rfc3339;
 use bramble_cluster::{ClusterState, OffsiteSettings, Volume};
 use bramble_planner::backup::{
     Group, groups,
@@ -111,7 +112,9 @@ impl Draft<'_> {
             } else {
                 "is missing"
             };
-            effects.push(format!("{} {effect}", volume.copy.name));
+            let read_at = self.manifest.saved_at.get(&volume.copy.id.to_string());
+            let time = read_at.map(|at| format!(" ({})", rfc3339(*at))).unwrap_or_default();
+            effects.push(format!("{} {effect}{time}", volume.copy.name));
         }
         Ok(effects.join(", "))
     }
