@@ -9,7 +9,8 @@ mod schedule;
 mod selection;
 
 pub use capture::{
-    Group, Method, dumped_names, groups, is_readable, label_warnings, method, stack_group,
+    Group, Method, dumped_names, groups, is_readable, label_warnings, method, redirects_errors,
+    stack_group,
 };
 pub use retention::{StackRecord, expired, expired_stack_files, next_sequence};
 pub use rules::{

@@ -10,7 +10,6 @@ use bramble_cluster::{
 };
 
 use super::offsite::current_volume;
-use crate::operation::dump::redirects_errors;
 
 /// Volumes that must be consistent with each other.
 #[derive(Debug, Default)]
@@ -212,6 +211,11 @@ pub(super) fn is_excluded(
     is_listed(service, BACKUP_EXCLUDE_LABEL, source)
         && (method(&service.spec.labels, true) == Method::Files
             || !dumped_names(state, service, slot).contains(&source.name))
+}
+
+/// Whether a restore command redirects its standard error, where SQL clients report failures.
+pub fn redirects_errors(command: &str) -> bool {
+    command.contains("2>") || command.contains("&>")
 }
 
 /// Warns of likely mistakes in a service's backup labels.

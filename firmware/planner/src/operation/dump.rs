@@ -114,11 +114,6 @@ pub fn only_writes_files(command: &str) -> bool {
     programs.all(|program| PROGRAMS.contains(&program)) && !command.contains(['`', '('])
 }
 
-/// Whether a restore command redirects its standard error, where SQL clients report failures.
-pub fn redirects_errors(command: &str) -> bool {
-    command.contains("2>") || command.contains("&>")
-}
-
 fn written<'a>(
     state: &ClusterState,
     service: &'a Service,

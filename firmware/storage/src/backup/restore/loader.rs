@@ -7,7 +7,10 @@ use std::{fs::File, io, time::Duration};
 
 use bramble_cluster::{BACKUP_RESTORE_LABEL, Mount, MountKind, operation::RestoreSource};
 use bramble_images::decompressed;
-use bramble_planner::operation::dump::{Diagnostic, diagnose, only_writes_files, redirects_errors};
+use bramble_planner::{
+    backup::redirects_errors,
+    operation::dump::{Diagnostic, diagnose, only_writes_files},
+};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, BufReader, copy, sink},
     net::unix::pipe,
