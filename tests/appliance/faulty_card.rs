@@ -39,6 +39,8 @@ pub enum Disk {
     Slow(u32),
     /// Every write and flush fails.
     Failing,
+    /// The next write, and every request after it, waits.
+    Hung,
 }
 
 /// A card while it has power. Drop it after QEMU has ended.
@@ -75,6 +77,8 @@ impl FaultyCard {
 
 impl Drop for FaultyCard {
     fn drop(&mut self) {
+        // A hung write never reaches the card.
+        self.set(Disk::Failing);
         // Releases the server if QEMU never connected.
         drop(UnixStream::connect(&self.socket));
         let has_failed = self.server.take().is_some_and(|server| server.join().is_err());
@@ -154,6 +158,9 @@ fn transmit(stream: &mut UnixStream, cache: &mut Cache, disk: &Mutex<Disk>) -> i
         stream.read_exact(&mut data)?;
         let current = || *disk.lock().unwrap();
         if command == WRITE {
+            while current() == Disk::Hung {
+                thread::sleep(Duration::from_millis(20));
+            }
             for _ in 0..length.div_ceil(WRITE_UNIT) {
                 if let Disk::Slow(rate) = current() {
                     thread::sleep(Duration::from_secs(1) / rate);

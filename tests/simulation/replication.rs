@@ -1,4 +1,4 @@
-//! One replicated volume under faults.
+//! A service with three replicated volumes of unequal size, under faults.
 //!
 //! The state machine, the leader's planning, the assignments and each node's decisions are the
 //! product's. DRBD, the disks, the writer and Raft are models. Raft is a single state that is

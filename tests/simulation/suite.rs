@@ -100,7 +100,10 @@ fn a_replicated_volume_has_one_writer_loses_nothing_and_recovers() {
     let counts = replication::simulate(first..end, None, end == first + 1)
         .unwrap_or_else(|it| panic!("{it}"));
     println!("{counts:?}");
-    for step in ["Claim", "Drop", "Add", "Fail", "Released", "Resized", "Exported", "Promote"] {
+    for step in [
+        "Claim", "Drop", "Add", "Fail", "Released", "Resized", "Exported", "Promote", "Revert",
+        "Verified", "Discard",
+    ] {
         assert!(end - first < 40 || counts.contains_key(step), "no {step} was committed");
     }
 }

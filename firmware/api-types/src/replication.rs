@@ -30,6 +30,15 @@ pub struct Replication {
     pub copies: Vec<ReplicaStatus>,
     /// Why the last conversion or growth failed; empty if it did not.
     pub error: String,
+    /// Whether a comparison of the copies is pending or running.
+    pub is_verifying: bool,
+    /// When the copies were last compared, in RFC 3339.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verified_at: Option<String>,
+    /// How many bytes differ between the copies, until a repair.
+    pub differing_bytes: u64,
+    /// Some of the files with those bytes.
+    pub differing_files: Vec<String>,
 }
 
 /// What a volume is doing.

@@ -74,6 +74,8 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/volumes/{name}/replication", get(replication::inspect))
         .change("/bramble/volumes/{name}/replicate", post(replication::replicate))
         .change("/bramble/volumes/{name}/promote", post(replication::promote))
+        .change("/bramble/volumes/{name}/verify", post(replication::verify))
+        .change("/bramble/volumes/{name}/repair", post(replication::repair))
 }
 
 async fn list(

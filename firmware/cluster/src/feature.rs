@@ -6,7 +6,7 @@ use std::{fmt, sync::Arc};
 
 use crate::{
     ClusterState, Command, Node, NodeId, OffsiteCommand, OsRolloutCommand, PrefetchCommand,
-    ReplicationCommand, ServiceId, StackOwner, VolumeCommand,
+    ReplicationCommand, ReplicationStep, ServiceId, StackOwner, VolumeCommand, VolumeId,
     format::{self, Used},
     ingress::IngressCommand,
     operation::OperationCommand,
@@ -37,6 +37,8 @@ pub enum Feature {
     Operations,
     /// The outcomes of revisions, and rollbacks as operations.
     Rollbacks,
+    /// The verification of replicated volumes, their automatic growth, and reverted takeovers.
+    Verification,
 }
 
 /// A member's release lacks a feature.
@@ -59,6 +61,9 @@ impl Feature {
                 command: PrefetchCommand::Set(ServiceId::from_random(0), None),
             },
             Self::Replication => ReplicationCommand::RequireConsent.into(),
+            Self::Verification => {
+                Command::Volume(ReplicationStep::Grow(0).at(VolumeId::from_random(0), 0))
+            }
             Self::Offsite => Command::Offsite(OffsiteCommand::Disable),
             Self::OffsiteVolumes => {
                 let volumes = [Default::default()].into();
@@ -101,6 +106,7 @@ impl fmt::Display for Feature {
             Self::Stacks => "stored stacks",
             Self::Prefetch => "image prefetching",
             Self::Replication => "replicated volumes",
+            Self::Verification => "volume verification",
             Self::Offsite => "off-site backups",
             Self::OffsiteVolumes => "off-site status for each volume",
             Self::Ingress => "ingress",

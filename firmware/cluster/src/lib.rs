@@ -149,8 +149,8 @@ pub use network_map::{
     NetworkMap, NetworkMapChange,
 };
 pub use node::{
-    Availability, DISKLESS_LABEL, DRAINED_LABEL, Labels, Node, NodeDescription, NodeSpec,
-    NodeState, NodeStatus, PROBLEMS_LABEL, Platform, Resources, Role, TunnelKey,
+    Availability, DISKLESS_LABEL, DRAINED_LABEL, FULL_LABEL, Labels, Node, NodeDescription,
+    NodeSpec, NodeState, NodeStatus, PROBLEMS_LABEL, Platform, Resources, Role, TunnelKey,
 };
 pub use offsite::{Offsite, OffsiteCommand, OffsiteReport, OffsiteRepository, OffsiteSettings};
 pub use os_rollout::{
@@ -194,7 +194,8 @@ pub use volume::{
         Handover, REPLICATION_AVAILABLE, REPLICATION_LABEL, Replica, ReplicaFailure, Replication,
         ReplicationPhase, ReplicationSecret, RetiredCopy,
         command::{ReplicationCommand, ReplicationStep},
-        options::{plain_options, replicated_size},
+        integrity::{Integrity, Mismatch},
+        options::{MAX_REPLICATED_SIZE, plain_options, replicated_size},
     },
     source::{DataSource, has_shared_options, is_network_file_system, path_on_node},
 };

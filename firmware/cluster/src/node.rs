@@ -50,6 +50,11 @@ impl Node {
         !self.description.engine_labels.contains_key(DISKLESS_LABEL)
     }
 
+    /// Whether its data disk has no room for another container.
+    pub fn is_full(&self) -> bool {
+        self.description.engine_labels.contains_key(FULL_LABEL)
+    }
+
     /// A used field or variant that the node does not support, which blocks the proposal. Only
     /// ready nodes count.
     pub fn lacks(&self, used: &Used) -> Option<Unknown> {
@@ -67,6 +72,9 @@ pub const PROBLEMS_LABEL: &str = "board.problems";
 
 /// The engine label of an appliance that runs from memory, without its data partition.
 pub const DISKLESS_LABEL: &str = "board.diskless";
+
+/// The engine label of a node whose data disk is full.
+pub const FULL_LABEL: &str = "board.full";
 
 /// The spec of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

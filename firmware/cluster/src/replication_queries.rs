@@ -78,6 +78,10 @@ impl ClusterState {
             "it is being converted"
         } else if replication.copies.len() < 2 {
             "it has no second copy, which needs another active node with DRBD"
+        } else if replication.kept().is_some() {
+            "its damaged copy is being replaced"
+        } else if let Some(mismatch) = replication.mismatch() {
+            return Some(mismatch.describe(&volume.copy.name));
         } else {
             return volume.nodes().find_map(|node| self.copy_gap(volume, node));
         };
@@ -145,6 +149,9 @@ impl ClusterState {
             Some((node, host, true)) => self.copy_gap(volume, node).unwrap_or_else(|| {
                 format!("the copy on {host} takes over if its services can run there")
             }),
+            Some((node, host, false)) if replication.fallback == Some(node) => {
+                format!("the copy on {host} is current, and resumes once it is available")
+            }
             Some((_, host, false)) => {
                 format!(
                     "the copy on {host} is stale; to use it anyway, run {}, or restore a backup",

@@ -64,7 +64,14 @@ fn link(discard_local: bool) -> Result<Link> {
     let address = |name| -> Result<_> { Ok(SocketAddr::new(env::var(name)?.parse()?, 7788)) };
     let (local, peer) = (address("LOCAL")?, address("PEER")?);
     // The longer timeouts suit emulation on a loaded host.
-    Ok(Link { local, peer, secret: env::var("SECRET")?, discard_local, is_wireless: true })
+    Ok(Link {
+        local,
+        peer,
+        secret: env::var("SECRET")?,
+        discard_local,
+        can_verify: false,
+        is_wireless: true,
+    })
 }
 
 /// Overwrites one block in place, as a database does, and prints the number once it is durable.

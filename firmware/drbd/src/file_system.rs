@@ -7,7 +7,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::mount::{MountFlags, UnmountFlags};
+use rustix::{
+    fs::{StatVfsMountFlags, statvfs},
+    mount::{MountFlags, UnmountFlags},
+};
 
 use crate::{
     error::{Context, DriverError, Result},
@@ -25,6 +28,29 @@ const BLOCK_COUNT_OFFSET: u64 = 1028;
 /// ext4 omits a last block group that is too small for its own tables.
 const UNUSABLE_BYTES: u64 = 3 << 20;
 const MOUNTINFO: &str = "/proc/self/mountinfo";
+
+/// The state of a mounted file system.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Usage {
+    /// The share of its blocks or inodes that is used, whichever is larger.
+    pub percent: u8,
+    /// Whether ext4 refuses writes after an error.
+    pub is_read_only: bool,
+}
+
+pub(crate) fn usage(minor: u32) -> Result<Option<Usage>> {
+    let Some(point) = mount_points(minor)?.into_iter().next() else { return Ok(None) };
+    let space = statvfs(&point).context("measure", &point)?;
+    let used = |free: u64, all: u64| all.saturating_sub(free) * 100 / all.max(1);
+    let percent = used(space.f_bavail, space.f_blocks).max(used(space.f_ffree, space.f_files));
+    // Since Linux 6.6, `errors=remount-ro` no longer sets the mount's flag.
+    let errors = fs::read_to_string(format!("/sys/fs/ext4/drbd{minor}/errors_count"));
+    Ok(Some(Usage {
+        percent: percent.try_into().unwrap_or(100),
+        is_read_only: space.f_flag.contains(StatVfsMountFlags::RDONLY)
+            || errors.is_ok_and(|count| count.trim() != "0"),
+    }))
+}
 
 /// Formats a file that reads as zeros, so neither the journal nor the inode tables are written.
 pub(crate) fn format(directory: &Path, file: &str, bytes: u64) -> Result {

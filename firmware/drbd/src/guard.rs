@@ -73,6 +73,17 @@ impl Guard {
         Ok(text.map(|text| text.trim_end().into()))
     }
 
+    /// The numbers of completed and of pending requests to the image.
+    pub(crate) fn requests(&self) -> Result<(u64, u64)> {
+        let Some(name) = self.loop_name()? else { return Ok((0, 0)) };
+        let path = Path::new("/sys/block").join(name).join("stat");
+        let text = fs::read_to_string(&path).context("read", &path)?;
+        Ok(match Vec::from_iter(text.split_whitespace().flat_map(str::parse::<u64>))[..] {
+            [reads, _, _, _, writes, _, _, _, pending, ..] => (reads + writes, pending),
+            _ => (0, 0),
+        })
+    }
+
     pub(crate) fn has_failed(&self) -> Result<bool> {
         Ok(self.find()?.is_some_and(|mapped| mapped.status.contains(" F ")))
     }

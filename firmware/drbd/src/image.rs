@@ -25,8 +25,9 @@ pub const MIN_BYTES: u64 = 32 << 20;
 /// The largest volume.
 pub const MAX_BYTES: u64 = 1 << 40;
 
-/// A new or larger image leaves this much free for Raft's log.
-const HEADROOM_BYTES: u64 = 64 << 20;
+/// A new or larger image leaves a twentieth of the disk free, within these bounds, for Raft's log
+/// and for starting containers.
+const HEADROOM_BYTES: (u64, u64) = (64 << 20, 512 << 20);
 
 /// The copy exists once this file does.
 pub(crate) const DATA: &str = "data";
@@ -100,8 +101,12 @@ pub(crate) fn open_synchronous(path: &Path) -> Result<File> {
         .and_then(|flags| ioctl_setflags(&file, flags | IFlags::SYNC))
         .context("enable synchronous writes for", path)?;
     // After a failed write, the cache holds data that the disk lacks and a resync would skip.
-    fadvise(&file, 0, None, Advice::DontNeed).context("drop the cache of", path)?;
+    drop_cache(&file, path)?;
     Ok(file)
+}
+
+pub(crate) fn drop_cache(file: &File, path: &Path) -> Result {
+    fadvise(file, 0, None, Advice::DontNeed).context("drop the cache of", path)
 }
 
 /// The superblock, the activity log and one bit per block.
@@ -122,8 +127,12 @@ fn reserve_file(path: &Path, bytes: u64) -> Result {
         let (before, space) = (file.metadata()?, rustix::fs::fstatvfs(&file)?);
         // A failing allocation would fill the disk first.
         let missing = bytes.saturating_sub(before.blocks() * 512);
-        let headroom =
-            if before.blocks() == 0 || bytes > before.len() { HEADROOM_BYTES } else { 0 };
+        let headroom = if before.blocks() == 0 || bytes > before.len() {
+            (space.f_blocks.saturating_mul(space.f_frsize) / 20)
+                .clamp(HEADROOM_BYTES.0, HEADROOM_BYTES.1)
+        } else {
+            0
+        };
         if missing + headroom > space.f_bavail.saturating_mul(space.f_frsize) {
             return Err(io::ErrorKind::StorageFull.into());
         }

@@ -1,7 +1,7 @@
 //! Requests to the loop driver, the device mapper and ext4. The layouts are those of
-//! `linux/loop.h`, `linux/dm-ioctl.h` and `linux/ext4.h`.
+//! `linux/loop.h`, `linux/dm-ioctl.h`, `linux/fiemap.h` and `linux/ext4.h`.
 
-use std::{ffi::CStr, fs::File, io, os::fd::AsRawFd};
+use std::{ffi::CStr, fs::File, io, ops::Range, os::fd::AsRawFd};
 
 use nix::{errno::Errno, libc};
 
@@ -77,6 +77,27 @@ pub(crate) fn resize_ext4(directory: &File, blocks: u64) -> nix::Result<()> {
     // SAFETY: the kernel reads one `u64`.
     Errno::result(unsafe { libc::ioctl(directory.as_raw_fd(), request, &raw const blocks) })
         .map(drop)
+}
+
+/// The device's bytes that hold the first extent from `position` on, and the position after it.
+pub(crate) fn next_extent(file: &File, position: u64) -> nix::Result<Option<(Range<u64>, u64)>> {
+    #[repr(C)]
+    #[derive(Default)]
+    struct Fiemap {
+        start: u64,
+        length: u64,
+        flags: u32,
+        mapped: u32,
+        capacity: u32,
+        reserved: u32,
+        extent: [u64; 7],
+    }
+    let mut map = Fiemap { start: position, length: u64::MAX, capacity: 1, ..Fiemap::default() };
+    let request = nix::request_code_readwrite!(b'f', 11, std::mem::offset_of!(Fiemap, extent));
+    // SAFETY: the kernel writes the header and at most `capacity` extents of 56 bytes.
+    Errno::result(unsafe { libc::ioctl(file.as_raw_fd(), request, &raw mut map) })?;
+    let [logical, physical, length, ..] = map.extent;
+    Ok((map.mapped > 0).then(|| (physical..physical + length, logical + length)))
 }
 
 /// Sends a request about the mapped device `name`. A missing device is `NotFound`.

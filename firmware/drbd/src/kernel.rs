@@ -40,6 +40,11 @@ pub fn probe() -> Result<(), Unavailable> {
     [DRBDSETUP, DRBDMETA, MKE2FS, E2FSCK, MODPROBE].iter().try_for_each(|it| it.find().map(drop))
 }
 
+/// Loads a kernel module, unless it is loaded.
+pub fn load_module(name: &str) -> Result<(), DriverError> {
+    if is_loaded(name) { Ok(()) } else { MODPROBE.run(name) }
+}
+
 /// Loads the modules and disables DRBD's helper.
 pub(crate) fn prepare() -> Result<(), DriverError> {
     probe()?;

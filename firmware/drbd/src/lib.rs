@@ -29,8 +29,9 @@ mod status;
 
 pub use self::{
     error::{DriverError, Unavailable},
+    file_system::Usage,
     image::{Content, MAX_BYTES, MIN_BYTES},
-    kernel::probe,
+    kernel::{load_module, probe},
     link::Link,
     replica::{Replica, active, teardown::shut_down},
     status::{Connection, Disk, Status},

@@ -9,6 +9,7 @@ const SECRET_BYTES_MAX: usize = 63;
 /// data, which is the least for a resync at 20 MiB/s.
 const OPTIONS: &str = "--protocol=C --cram-hmac-alg=sha256 --csums-alg=sha256 \
     --max-buffers=1024 --max-epoch-size=1024 --sndbuf-size=512k --rcvbuf-size=512k";
+pub(crate) const VERIFY_OPTION: &str = "--verify-alg=sha256";
 /// Intervals are in seconds and timeouts in tenths. A silent peer is lost after 2 s, and one with
 /// a stalled disk after 15 s.
 const WIRED: &str = "--ping-int=1 --ping-timeout=10 --connect-int=1 --timeout=9 --ko-count=17";
@@ -28,6 +29,8 @@ pub struct Link {
     pub discard_local: bool,
     /// Selects longer timeouts.
     pub is_wireless: bool,
+    /// Must be the same on both ends, so it is off while the peer may run an earlier release.
+    pub can_verify: bool,
 }
 
 impl Link {
@@ -40,7 +43,11 @@ impl Link {
         }
         let timeouts = if self.is_wireless { WIRELESS } else { WIRED };
         let discard = if self.discard_local { "--discard-my-data" } else { "" };
-        Ok(format!("{} {OPTIONS} {timeouts} {discard} --shared-secret={secret}", self.endpoints()))
+        let verify = if self.can_verify { VERIFY_OPTION } else { "" };
+        Ok(format!(
+            "{} {OPTIONS} {timeouts} {discard} {verify} --shared-secret={secret}",
+            self.endpoints()
+        ))
     }
 
     /// The address pair, by which DRBD identifies a connection.
@@ -68,6 +75,7 @@ mod tests {
             secret: secret.to_owned(),
             discard_local: false,
             is_wireless: false,
+            can_verify: false,
         };
         assert_eq!(format!("{:?}", link("key")), "Link(ipv4:10.0.0.1:7788 ipv6:[fd00::2]:7788)");
         assert!(link("key").arguments().unwrap().ends_with(" --shared-secret=key"));

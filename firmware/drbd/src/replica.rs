@@ -1,6 +1,7 @@
 //! The operations on one copy.
 
 pub(crate) mod teardown;
+mod verification;
 
 use std::{
     fs,
@@ -14,7 +15,7 @@ use bramble_durable::if_exists;
 
 use crate::{
     error::{Context, DriverError, Result},
-    file_system,
+    file_system::{self, Usage},
     guard::{Guard, device_bytes},
     image::{self, Content, DATA, METADATA},
     kernel,
@@ -103,6 +104,18 @@ impl Replica {
         Ok(Some(status))
     }
 
+    /// The state of the file system, if it is mounted. Never waits for the disk or the peer.
+    pub fn usage(&self) -> Result<Option<Usage>> {
+        file_system::usage(self.minor)
+    }
+
+    /// The number of requests that the disk has completed; `None` if none is pending.
+    pub fn progress_while_busy(&self) -> Result<Option<u64>> {
+        let [metadata, data] = self.guards();
+        let (metadata, data) = (metadata.requests()?, data.requests()?);
+        Ok((metadata.1 + data.1 > 0).then_some(metadata.0 + data.0))
+    }
+
     /// Configures the link, unless one is configured. Does not wait for the peer.
     pub fn connect(&self, link: &Link) -> Result {
         let (arguments, status) = (link.arguments()?, self.working_status()?);
@@ -169,27 +182,35 @@ impl Replica {
         self.on_volume(move || file_system::mount(minor, &target))
     }
 
+    /// Reserves the space for a later [`Self::grow`]. The copy stays connected.
+    pub fn reserve(&self, bytes: u64) -> Result {
+        image::reserve(&self.directory, image::aligned(bytes)?)
+    }
+
     /// Grows an attached copy, and a mounted primary's file system. Never shrinks either.
     ///
-    /// Growing disconnects the copy, because it lifts the error guard for a moment. Returns
-    /// `false` if the primary is frozen: call it again after [`Self::resume_alone`].
+    /// Growing disconnects the copy, because it lifts the error guard for a moment and waits for
+    /// pending I/O. Returns `false` if the primary is frozen: call it again after
+    /// [`Self::resume_alone`]. The new space needs no resync if both copies grow before they connect.
     pub fn grow(&self, bytes: u64) -> Result<bool> {
         let (minor, bytes) = (self.minor, image::aligned(bytes)?);
         let (guard, status) = (Guard::new(minor, DATA), self.working_status()?);
         if guard.bytes()? < bytes {
-            image::reserve(&self.directory, bytes)?;
+            self.reserve(bytes)?;
             self.disconnect()?;
             self.on_disk(move || guard.grow(bytes))?;
-        }
-        if !status.is_primary {
-            return Ok(true);
         }
         if status.bytes < bytes {
             self.disconnect()?;
             if self.working_status()?.is_frozen {
                 return Ok(false);
             }
-            self.setup(format!("resize {minor} --assume-peer-has-space"))?;
+            let resize = format!("resize {minor} --assume-peer-has-space");
+            // The new space reads as zeros. DRBD refuses the option until it has met a peer.
+            self.setup(format!("{resize} --assume-clean")).or_else(|_| self.setup(resize))?;
+        }
+        if !status.is_primary {
+            return Ok(true);
         }
         match self.on_volume(move || file_system::grow(minor, bytes)) {
             Err(DriverError::Frozen) => Ok(false),

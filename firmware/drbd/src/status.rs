@@ -43,13 +43,15 @@ pub struct Status {
     pub peer_disk: Disk,
     /// Whether I/O waits because the peer was lost.
     pub is_frozen: bool,
+    /// Whether the copies are being compared.
+    pub is_verifying: bool,
     /// Whether the disk returned an error. The copy must be taken down.
     pub has_disk_failed: bool,
     /// Whether the file system is mounted in the caller's namespace.
     pub is_mounted: bool,
     /// The size of the replicated device.
     pub bytes: u64,
-    /// How much a resync has left to compare.
+    /// How much a resync has left to compare, or a verification has found to differ.
     pub out_of_sync_bytes: u64,
 }
 
@@ -85,6 +87,7 @@ impl Status {
             disk: parse_disk(disk),
             peer_disk: parse_disk(peer_disk),
             is_frozen: words.next_back()?.starts_with('s'),
+            is_verifying: line.starts_with("Verify"),
             has_disk_failed: false,
             is_mounted: false,
             bytes: 0,

@@ -11,13 +11,28 @@ const FULL: u64 = 64 << 20;
 /// A warning if the disk that holds `folder` is low on space. It contains no figure, which would
 /// change constantly.
 pub fn shortage(folder: &Path) -> Option<&'static str> {
+    measure(folder).and_then(|(free, total)| judge(free, total))
+}
+
+/// Whether the disk that holds `folder` is full. One that was full needs twice the minimum, so that
+/// the answer rarely changes.
+pub fn is_full(folder: &Path, was_full: bool) -> bool {
+    measure(folder).is_some_and(|(free, total)| free < minimum(total) << u8::from(was_full))
+}
+
+/// The free and the total bytes.
+fn measure(folder: &Path) -> Option<(u64, u64)> {
     let space = rustix::fs::statvfs(folder).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
-    judge(bytes(space.f_bavail), bytes(space.f_blocks))
+    Some((bytes(space.f_bavail), bytes(space.f_blocks)))
+}
+
+fn minimum(total: u64) -> u64 {
+    FULL.min(total / 50)
 }
 
 fn judge(free: u64, total: u64) -> Option<&'static str> {
-    if free < FULL.min(total / 50) {
+    if free < minimum(total) {
         Some(
             "the disk is full: new data is rejected until you remove images, volumes or \
              containers; run `docker system df` to see disk usage",

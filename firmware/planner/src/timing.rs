@@ -4,6 +4,12 @@ use std::time::Duration;
 
 use bramble_cluster::ClusterState;
 
+/// How often the copies of a replicated volume are compared.
+pub const VERIFY_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+/// How long a primary's disk may complete no request. DRBD has the same limit for the secondary's.
+pub const DISK_STALL_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// How often a node sends its leader a heartbeat.
 pub const HEARTBEAT: Duration = Duration::from_millis(200);
 

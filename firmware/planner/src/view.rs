@@ -166,6 +166,18 @@ impl<'a> View<'a> {
         is_agreed && draft.is_due(self.heard.leading_since + DOWN_AFTER)
     }
 
+    /// Whether another node has taken over a task's volume because its disk failed. The task can no
+    /// longer write, and cannot exit while that disk hangs.
+    fn is_fenced(&self, task: &Task) -> bool {
+        let Some(node) = task.node else { return false };
+        let mut volumes = self.state.volumes().of_task(task).filter_map(|(_, volume)| volume);
+        task.spec.on_partition != OnPartition::Stop
+            && volumes.any(|volume| {
+                let copy = volume.replication.as_ref().and_then(|it| it.copies.get(&node));
+                volume.node != node && copy.is_some_and(|copy| copy.failure.is_some())
+            })
+    }
+
     /// Whether a slot is pinned to an unavailable node.
     pub(crate) fn is_away(&self, service: &Service, slot: Slot) -> bool {
         let only = match slot {
@@ -179,7 +191,10 @@ impl<'a> View<'a> {
     /// Whether nothing runs in a slot any more, so that it may be filled. `tasks` are all of its tasks.
     pub(crate) fn is_vacant(&self, tasks: &[&Task], draft: &mut Draft<'_>) -> bool {
         tasks.iter().all(|task| {
-            task.node.is_none() || task.status.state.is_terminal() || self.is_lost(task, draft)
+            task.node.is_none()
+                || task.status.state.is_terminal()
+                || self.is_lost(task, draft)
+                || self.is_fenced(task)
         })
     }
 }

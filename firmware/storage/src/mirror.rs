@@ -77,9 +77,8 @@ pub async fn run(
             });
         }
         drop(map);
-        let failed = mirrors.status().into_iter().filter(|(_, it)| !it.error.is_empty());
-        let warnings = failed.filter_map(|(id, status)| {
-            Some(format!("replicated volume {}: {}", names.get(&id)?, status.error))
+        let warnings = mirrors.status().into_iter().filter_map(|(id, status)| {
+            Some(format!("replicated volume {}: {}", names.get(&id)?, status.warning()?))
         });
         warn(warnings.collect());
         tokio::select! {

@@ -1,4 +1,4 @@
-//! Seeded faults while SQLite writes. A seed repeats the faults and their delays, not the nodes' timing.
+//! Seeded faults while SQLite writes to three volumes. A seed repeats the faults and their delays, not the nodes' timing.
 
 use std::{env, iter, time::Instant};
 
@@ -7,7 +7,6 @@ use bramble_tests::figures;
 use super::{
     cluster::Cluster,
     faults::{FAULTS, Fault, Round},
-    workload::REPLICATED,
 };
 use crate::dice::{Dice, fresh_seed};
 
@@ -23,7 +22,7 @@ fn no_acknowledged_row_is_lost() {
     let faults = schedule(&faults, &mut dice);
     println!("{} faults, BRAMBLE_REPLICATION_SEED={seed}", faults.len());
     let mut cluster = Cluster::start(seed);
-    cluster.deploy_database(REPLICATED);
+    cluster.deploy_group();
     cluster.settle();
     let mut missed = 0;
     for (number, fault) in (1..).zip(&faults) {

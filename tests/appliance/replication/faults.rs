@@ -5,6 +5,7 @@ use std::{thread, time::Duration};
 use super::{
     cluster::{Cluster, name},
     witness,
+    workload::{UPLOADS, VOLUME},
 };
 use crate::{dice::Dice, faulty_card::Disk};
 
@@ -25,18 +26,25 @@ pub const FAULTS: &[Fault] = &[
     fault("cut-secondary", 1, |it| it.cut(it.secondary)),
     fault("cut-both", 2, |it| it.cut_both()),
     fault("cut-both-slow-secondary", 1, |it| it.cut_both_with_slow_secondary()),
-    fault("isolate-primary", 6, |it| it.isolate(it.primary)),
-    fault("isolate-secondary", 4, |it| it.isolate(it.secondary)),
-    fault("split", 4, |it| it.split()),
+    fault("isolate-primary", 4, |it| it.isolate(it.primary)),
+    fault("isolate-secondary", 3, |it| it.isolate(it.secondary)),
+    fault("split", 3, |it| it.split()),
     fault("one-way", 3, |it| it.one_way()),
-    fault("flap", 4, |it| it.flap()),
+    fault("flap", 3, |it| it.flap()),
     fault("crash-primary", 3, |it| it.crash(it.primary)),
-    fault("crash-secondary", 3, |it| it.crash(it.secondary)),
+    fault("crash-secondary", 2, |it| it.crash(it.secondary)),
     fault("crash-witness", 2, |it| it.crash_witness()),
     fault("slow-primary", 3, |it| it.slow_down(it.primary)),
-    fault("slow-secondary", 3, |it| it.slow_down(it.secondary)),
-    fault("fail-primary", 1, |it| it.fail_disk(it.primary)),
-    fault("fail-secondary", 1, |it| it.fail_disk(it.secondary)),
+    fault("slow-secondary", 2, |it| it.slow_down(it.secondary)),
+    fault("fail-primary", 1, |it| it.break_disk(it.primary, Disk::Failing)),
+    fault("fail-secondary", 1, |it| it.break_disk(it.secondary, Disk::Failing)),
+    fault("hang-primary", 1, |it| it.break_disk(it.primary, Disk::Hung)),
+    fault("hang-secondary", 1, |it| it.break_disk(it.secondary, Disk::Hung)),
+    fault("corrupt-secondary", 1, |it| it.corrupt_secondary()),
+    fault("full-primary", 1, |it| it.fill_disk(it.primary)),
+    fault("full-secondary", 1, |it| it.fill_disk(it.secondary)),
+    fault("verify-isolate", 1, |it| it.begin_verification() && it.isolate(it.primary)),
+    fault("grow-isolate", 1, |it| it.begin_growth() && it.isolate_briefly(it.primary)),
     fault("resync-cut-source", 1, |it| it.begin_resync() && it.cut_briefly(it.primary)),
     fault("resync-cut-target", 1, |it| it.begin_resync() && it.cut(it.secondary)),
     fault("resync-split", 1, |it| it.begin_resync() && it.split()),
@@ -138,10 +146,48 @@ impl<'a> Round<'a> {
     }
 
     /// The whole card fails, so the node cannot record the failure. It works again after a power cycle.
-    fn fail_disk(&mut self, node: u8) -> bool {
-        self.cluster.boards[&node].set_disk(Disk::Failing);
+    fn break_disk(&mut self, node: u8, disk: Disk) -> bool {
+        self.cluster.boards[&node].set_disk(disk);
         let has_continued = self.cluster.continues_on(self.cluster.other(node));
         self.cut_briefly(node) && has_continued
+    }
+
+    /// Changes the last block, which the file system does not use.
+    fn corrupt_secondary(&self) -> bool {
+        let cluster = &*self.cluster;
+        cluster.shell(self.secondary, "damage_copy 32767");
+        let report = cluster.try_bramble(&format!("volume verify {VOLUME}")).unwrap_err();
+        assert!(report.contains("differ in 4 KiB"), "{report}");
+        cluster.bramble(&format!("volume repair {VOLUME} --keep {}", name(self.primary)));
+        true
+    }
+
+    fn fill_disk(&self, node: u8) -> bool {
+        let rows = self.cluster.rows();
+        self.cluster.shell(node, "fill_disk 10");
+        assert!(self.cluster.rows() > rows, "a full disk blocked the volumes' reserved space");
+        true
+    }
+
+    /// Returns at about the time when the comparison starts.
+    fn begin_verification(&mut self) -> bool {
+        self.cluster.bramble(&format!("volume verify --detach {UPLOADS}"));
+        self.sleep(1, 4);
+        true
+    }
+
+    fn begin_growth(&mut self) -> bool {
+        let size = self.cluster.status(self.primary, UPLOADS)["Size"].as_u64().expect("a size");
+        self.cluster
+            .bramble(&format!("volume replicate --detach {UPLOADS} --size {}", size + (8 << 20)));
+        self.sleep(0, 2);
+        true
+    }
+
+    fn isolate_briefly(&mut self, node: u8) -> bool {
+        self.disconnect(node);
+        self.sleep(3, 8);
+        true
     }
 
     fn exhaust_memory(&self, node: u8) -> bool {

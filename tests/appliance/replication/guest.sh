@@ -14,6 +14,15 @@ write_ballast() {
     dd if=/dev/urandom of="/proc/$(find_process 'ledger.d[b]')/root/data/ballast" bs=1M count=3 conv=notrunc,fsync
 }
 
+enter_data() {
+    cd "/proc/$(find_process 'ledger.d[b]')/root/data" || return
+}
+
+# Overwrites KiB number $1 of this node's copy of the 32 MiB volume, without DRBD's knowledge.
+damage_copy() {
+    dd if=/dev/urandom of="$(find /proc/1/root/data/bramble/replicas -name data -size 32768k)" bs=1k seek="$1" count=1 conv=notrunc,fsync
+}
+
 # Allocates memory until the kernel kills a process, while the volume has dirty pages.
 exhaust_memory() {
     local before size
@@ -25,10 +34,19 @@ exhaust_memory() {
     [ "$(grep oom_kill /proc/vmstat)" != "$before" ]
 }
 
-# The checksum of this node's copy of its only replicated volume, without DRBD's metadata.
+# The checksums of this node's copies, without DRBD's metadata.
 checksum_copy() {
+    local image
     set -o pipefail
-    dd if="$(echo /proc/1/root/data/bramble/replicas/*/drbd/data)" iflag=direct bs=1M status=none | md5sum
+    for image in /proc/1/root/data/bramble/replicas/*/drbd/data; do
+        dd if="$image" iflag=direct bs=1M status=none | md5sum || return
+    done
+}
+
+# Takes all free space of the data partition for $1 seconds.
+fill_disk() {
+    local file=/proc/1/root/data/filler
+    fallocate -l $(($(stat -f -c '%a * %S' "${file%/*}") - (2 << 20))) "$file" && sleep "$1" && rm "$file"
 }
 
 # The number of loop devices, DRBD devices and images.
@@ -50,11 +68,16 @@ report() {
 
 # Waits up to 20 s. It uses only built-ins, because new processes would starve an emulated node.
 is_in_sync() {
-    local line polls=0
+    local line states polls=0
     while [ $((polls += 1)) -le 40 ]; do
+        states=
         [ -e /proc/drbd ] && while read -r line; do
-            case "$line" in *cs:Connected*ds:UpToDate/UpToDate*) return 0 ;; esac
+            case "$line" in
+                *cs:Connected*ds:UpToDate/UpToDate*) states="$states+" ;;
+                *cs:*) states="$states-" ;;
+            esac
         done </proc/drbd
+        case "$states" in '' | *-*) ;; *) return 0 ;; esac
         # shellcheck disable=SC3045 # BusyBox has -t. The connection stays silent.
         read -r -t 0.5 line
     done

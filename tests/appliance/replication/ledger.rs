@@ -22,8 +22,11 @@ const ADDRESS: &str = "10.77.0.1:7000";
 /// Statements contain this in lower case, and rows in upper case.
 pub const MARKER: &str = "confidential";
 /// The short log is overwritten in place, so most commits depend on a bare flush.
-const OPEN: &str = "PRAGMA journal_mode=WAL; PRAGMA synchronous=FULL; PRAGMA wal_autocheckpoint=16;
-    CREATE TABLE IF NOT EXISTS ledger (id INTEGER PRIMARY KEY, body TEXT UNIQUE);";
+const OPEN: &str =
+    "PRAGMA DB.journal_mode=WAL; PRAGMA DB.synchronous=FULL; PRAGMA wal_autocheckpoint=16;
+    CREATE TABLE IF NOT EXISTS DB.ledger (id INTEGER PRIMARY KEY, body TEXT UNIQUE);";
+/// The databases in the further volumes of a [`State::is_spread`] ledger.
+const ATTACHED: [&str; 2] = ["uploads", "conf"];
 const PACE: Duration = Duration::from_millis(50);
 /// Leaves an emulated CPU time for other work.
 const RELAXED_PACE: Duration = Duration::from_millis(400);
@@ -39,6 +42,8 @@ pub struct State {
     pub acknowledged: BTreeMap<u64, (u8, Instant)>,
     /// How many tasks have opened the database.
     pub tasks: u32,
+    /// Whether the rows go to databases in `/data`, `/uploads` and `/conf` in turn.
+    pub is_spread: bool,
     pub is_paused: bool,
     /// Whether rows are sent at the full rate.
     pub is_busy: bool,
@@ -76,7 +81,19 @@ impl Ledger {
         let address = stream.peer_addr().ok()?.ip().to_string();
         let node = (1..10).find(|node| dhcp::address(*node) == address)?;
         let shell = &mut BufReader::new(stream);
-        query(shell, OPEN)?;
+        let mut databases = vec!["main"];
+        if self.state().is_spread {
+            for name in ATTACHED {
+                query(shell, &format!("ATTACH '/{name}/part.db' AS {name};"))?;
+                databases.push(name);
+            }
+        }
+        for name in &databases {
+            query(shell, &OPEN.replace("DB.", &format!("{name}.")))?;
+        }
+        let tables =
+            Vec::from_iter(databases.iter().map(|name| format!("SELECT * FROM {name}.ledger")));
+        let (all, mut turns) = (tables.join(" UNION ALL "), databases.iter().cycle());
         let task = {
             let mut state = self.state();
             state.tasks += 1;
@@ -89,7 +106,7 @@ impl Ledger {
             if is_newest && state.needs_audit {
                 let expected = state.acknowledged.keys().copied().collect();
                 drop(state);
-                let rows = format!("FROM ledger WHERE body = upper('{MARKER}') || id");
+                let rows = format!("FROM ({all}) WHERE body = upper('{MARKER}') || id");
                 let sql = format!("PRAGMA integrity_check; SELECT group_concat(id) {rows};");
                 let violation = audit(&expected, &query(shell, &sql)?).err();
                 let mut state = self.state();
@@ -99,7 +116,8 @@ impl Ledger {
                 state.sent += 1;
                 let id = state.sent;
                 drop(state);
-                let sql = format!("INSERT INTO ledger VALUES ({id}, upper('{MARKER}') || {id});");
+                let row = format!("({id}, upper('{MARKER}') || {id})");
+                let sql = format!("INSERT INTO {}.ledger VALUES {row};", turns.next()?);
                 query(shell, &sql)?;
                 let mut state = self.state();
                 state.acknowledged.insert(id, (node, Instant::now()));

@@ -1,5 +1,7 @@
 //! What an administrator does with replicated volumes, while the database writes.
 
+mod damage;
+
 use std::{fs, thread, time::Duration};
 
 use bramble_planner::timing::PRIMARY_GRACE;
@@ -30,7 +32,7 @@ fn volumes_are_converted_grown_drained_and_converted_back() {
     println!("exhausting the memory of both nodes");
     cluster.on_both(|node| cluster.shell(node, "exhaust_memory"));
     cluster.settle();
-    cluster.until("the directory is healthy", || cluster.healthy_epoch(DIRECTORY));
+    cluster.until("the directory is healthy", || cluster.healthy_epoch());
     let (node, _) = list_files(&cluster);
     println!("cutting the power of board{node}, which has the directory");
     cluster.cut_power(node);
@@ -123,7 +125,7 @@ fn a_stack_directory_is_converted_moved_restored_and_removed() {
     assert_eq!(list_files(&cluster), (target, changed));
     println!("{}", cluster.bramble(&format!("volume restore --stop {DIRECTORY} {backup}")));
     assert_eq!(list_files(&cluster).1, files);
-    cluster.until("it is still replicated", || cluster.healthy_epoch(DIRECTORY));
+    cluster.until("it is still replicated", || cluster.healthy_epoch());
     reboot_primary(&mut cluster);
 
     cluster.bramble("stack rm site");
@@ -137,7 +139,7 @@ fn reboot_primary(cluster: &mut Cluster) {
     let service = service("./files:/files", command).replace("period: 1s", "period: 25s");
     cluster.deploy("site", &format!("services:\n  web:\n{service}"));
     cluster.wait("the task is updated", || list_files(cluster).1.contains("ready to stop"));
-    cluster.until("it is healthy before the reboot", || cluster.healthy_epoch(DIRECTORY));
+    cluster.until("it is healthy before the reboot", || cluster.healthy_epoch());
     let (node, _) = list_files(cluster);
     println!("{}", cluster.bramble(&format!("node reboot {}", name(node))));
     let board = cluster.boards.get_mut(&node).expect("a node");
@@ -145,7 +147,7 @@ fn reboot_primary(cluster: &mut Cluster) {
     let (_, files) = list_files(cluster);
     assert!(files.contains("stopped cleanly"), "{files}");
     cluster.power_on(node);
-    cluster.until("it is healthy after the reboot", || cluster.healthy_epoch(DIRECTORY));
+    cluster.until("it is healthy after the reboot", || cluster.healthy_epoch());
 }
 
 fn expect_no_copies(cluster: &Cluster) {

@@ -8,6 +8,8 @@ use super::{
 };
 
 pub const VOLUME: &str = "app_data";
+/// The largest volume of [`Cluster::deploy_group`].
+pub const UPLOADS: &str = "app_uploads";
 /// The definitions of that volume.
 pub const REPLICATED: &str = "{driver_opts: {replicas: 2, size: 32m}}";
 pub const PLAIN: &str = "{}";
@@ -16,6 +18,15 @@ impl Cluster {
     pub fn deploy_database(&self, volume: &str) {
         let service = service("data:/data", ledger::COMMAND);
         self.deploy("app", &format!("services:\n  db:\n{service}volumes:\n  data: {volume}\n"));
+    }
+
+    /// The database on three replicated volumes of unequal size.
+    pub fn deploy_group(&self) {
+        self.ledger.state().is_spread = true;
+        let service = service("data:/data', 'uploads:/uploads', 'conf:/conf", ledger::COMMAND);
+        let [uploads, conf] = ["40m", "36m"].map(|size| REPLICATED.replace("32m", size));
+        let volumes = format!("{{data: {REPLICATED}, uploads: {uploads}, conf: {conf}}}");
+        self.deploy("app", &format!("services:\n  db:\n{service}volumes: {volumes}\n"));
     }
 
     pub fn deploy(&self, stack: &str, compose: &str) {
@@ -49,17 +60,19 @@ impl Cluster {
     }
 
     pub fn is_stale(&self, node: u8) -> bool {
-        let status = self.status(node, VOLUME);
-        let mut copies = status["Copies"].as_array().into_iter().flatten();
+        let all = self.get(node, "/bramble/replicated-volumes");
+        let all = all.as_array().into_iter().flatten();
+        let mut copies = all.filter_map(|status| status["Copies"].as_array()).flatten();
         copies.any(|copy| copy["Hostname"] == name(node) && copy["IsInSync"] == false)
     }
 
-    /// The volume's epoch, if DRBD and the API of both nodes report it as healthy.
-    pub fn healthy_epoch(&self, volume: &str) -> Option<u64> {
-        let epochs = self.on_both(|node| {
+    /// The sum of the epochs of all volumes, if DRBD and the API of both nodes report them as healthy.
+    pub fn healthy_epoch(&self) -> Option<u64> {
+        let epochs: Vec<Option<u64>> = self.on_both(|node| {
             self.try_shell(node, "is_in_sync")?;
-            let status = self.status(node, volume);
-            status["Epoch"].as_u64().filter(|_| status["State"] == "healthy")
+            let all = self.get(node, "/bramble/replicated-volumes");
+            let all = all.as_array().filter(|all| !all.is_empty())?.iter();
+            all.map(|it| it["Epoch"].as_u64().filter(|_| it["State"] == "healthy")).sum()
         });
         epochs[0].filter(|_| epochs[0] == epochs[1])
     }
@@ -67,7 +80,7 @@ impl Cluster {
     /// Waits until the database writes to two copies, and returns the primary.
     pub fn settle(&self) -> u8 {
         self.wait_for_write();
-        self.until("the volume is healthy", || self.healthy_epoch(VOLUME));
+        self.until("the volume is healthy", || self.healthy_epoch());
         self.wait_for_write()
     }
 
@@ -91,9 +104,9 @@ impl Cluster {
                 return Some(first);
             }
             // A difference counts unless a write or a resync was in progress.
-            let epoch = self.healthy_epoch(VOLUME)?;
+            let epoch = self.healthy_epoch()?;
             thread::sleep(Duration::from_secs(1));
-            (checksums()? == first && self.healthy_epoch(VOLUME)? == epoch).then_some(first)
+            (checksums()? == first && self.healthy_epoch()? == epoch).then_some(first)
         });
         assert_eq!(sums[0], sums[1], "the copies of a healthy volume differ");
         self.ledger.state().is_paused = false;

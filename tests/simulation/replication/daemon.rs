@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    Assignment, Command, CopyId, DesiredState, Replication, ReplicationCommand, ReplicationStep,
-    TaskReport, TaskState, TaskStatus, Timestamp, Volume,
+    Assignment, ClusterState, Command, CopyId, DesiredState, Replication, ReplicationCommand,
+    ReplicationStep, TaskReport, TaskState, TaskStatus, Timestamp, Volume,
 };
 use bramble_planner::{
     assignment,
@@ -13,14 +13,14 @@ use bramble_planner::{
 
 use super::{
     Weakening,
-    site::{Device, Image, Request, Site, VOLUME},
+    site::{Device, Image, Place, Request, Site, VOLUMES, volume_id},
 };
 
 /// After this many milliseconds, a proposal's outcome is unknown.
 const PROPOSAL_TIMEOUT: u64 = 2_000;
 
 impl Site {
-    pub(super) fn run_daemon(&mut self, host: usize) {
+    pub(super) fn run_daemon(&mut self, place @ (host, index): Place) {
         let is_told = self.reaches_leader(host) && self.random.percent(60);
         let (it, now) = (&mut self.hosts[host], Duration::from_millis(self.now));
         if self.now < it.off_until.max(it.crashed_until) {
@@ -31,32 +31,33 @@ impl Site {
         {
             daemon.known = Some(Arc::new((self.state.clone(), assignment(&self.state, node, 1))));
         }
-        if let Some(request) = daemon.request.take_if(|it| it.deadline <= self.now) {
+        let worker = &mut daemon.workers[index];
+        if let Some(request) = worker.request.take_if(|it| it.deadline <= self.now) {
             let outcome = request.is_accepted.then_some(()).ok_or_else(String::new);
-            daemon.memory.record(&request.step, &request.basis, outcome, now);
+            worker.memory.record(&request.step, &request.basis, outcome, now);
         }
         let Some(known) = daemon.known.clone() else { return };
-        let volume = known.0.volumes().get(VOLUME).expect("the volume is never forgotten");
-        self.run_tasks(host, volume, &known.1, is_told);
+        let volume = known.0.volumes().get(volume_id(index)).expect("a volume is never forgotten");
+        self.run_tasks(host, &known.0, &known.1, is_told);
         let it = &mut self.hosts[host];
-        if it.daemon.request.is_some() {
+        if it.daemon.workers[index].request.is_some() {
             return;
         }
-        if let Some(retired) = known.0.volumes().survey().retired.iter().find(|it| it.node == node)
-        {
-            if it.image.take_if(|image| image.placed == retired.placed).is_some() {
-                it.detach();
+        let mut retired = known.0.volumes().survey().retired.iter();
+        if let Some(retired) = retired.find(|it| (it.node, it.volume) == (node, volume.copy.id)) {
+            if it.copies[index].image.take_if(|image| image.placed == retired.placed).is_some() {
+                it.detach(index);
             }
-            it.daemon.memory = Memory::default();
+            it.daemon.workers[index].memory = Memory::default();
             if is_told {
                 self.propose(vec![ReplicationCommand::Deleted(*retired).into()]);
             }
             return;
         }
         let Some(basis) = &volume.replication else { return };
-        let observed = self.observe(host, volume);
+        let observed = self.observe(place, volume);
         let Some(mut step) =
-            next_step(node, volume, &observed, &mut self.hosts[host].daemon.memory)
+            next_step(node, volume, &observed, &mut self.hosts[host].daemon.workers[index].memory)
         else {
             return;
         };
@@ -67,41 +68,68 @@ impl Site {
         {
             step = Step::Mount { force: false };
         }
+        if step == Step::Report {
+            step = Step::Propose(ReplicationStep::Verified(basis.mismatch().cloned()));
+        }
         self.trace(&(node, &step, observed.device));
         if let Step::Propose(proposal) = step {
-            return self.request(host, proposal, basis);
+            return self.request(place, proposal, basis);
         }
-        let outcome = self.execute(host, &step, basis).ok_or_else(|| "I/O error".to_owned());
-        self.hosts[host].daemon.memory.record(&step, basis, outcome, now);
+        let outcome = self.execute(place, &step, basis).ok_or_else(|| "I/O error".to_owned());
+        self.hosts[host].daemon.workers[index].memory.record(&step, basis, outcome, now);
     }
 
-    fn observe(&self, host: usize, volume: &Volume) -> Observed {
+    fn observe(&self, (host, index): Place, volume: &Volume) -> Observed {
         let it = &self.hosts[host];
+        let copy = it.copies[index];
         let hides_link = self.weakening == Some(Weakening::NoFence)
             && volume.node != it.id
             && volume.may_claim(it.id);
-        let device = it.device.map(|device| mirror::Device {
+        let device = copy.device.map(|device| mirror::Device {
             is_primary: device.is_primary,
             is_mounted: device.is_primary,
             is_frozen: device.is_frozen(),
-            is_up_to_date: it.image.is_some_and(|image| image.is_consistent),
-            is_inconsistent: it.image.is_some_and(|image| !image.is_consistent),
+            is_up_to_date: copy.image.is_some_and(|image| image.is_consistent),
+            is_inconsistent: copy.image.is_some_and(|image| !image.is_consistent),
             has_failed: device.has_failed,
             link: if hides_link { Link::StandAlone } else { device.link },
+            is_verifying: false,
+            differing_bytes: u64::from(device.differs),
+            bytes: copy.image.map_or(0, |image| image.device_size),
         });
-        let image = it.image.map(|image| mirror::Image { id: image.id, size: image.size });
-        Observed { now: Duration::from_millis(self.now), image, device, ..Observed::default() }
+        let image = copy.image.filter(|_| self.now >= it.unplugged_until);
+        let image = image.map(|image| mirror::Image { id: image.id, size: image.size });
+        let stall = Duration::from_millis(if it.hang.contains(&self.now) {
+            self.now - it.hang.start
+        } else {
+            0
+        });
+        let used_percent =
+            if copy.image.is_some_and(|image| image.size <= copy.full_size) { 100 } else { 0 };
+        Observed {
+            now: Duration::from_millis(self.now),
+            image,
+            device,
+            stall,
+            used_percent,
+            ..Observed::default()
+        }
     }
 
-    fn request(&mut self, host: usize, proposal: ReplicationStep, basis: &Replication) {
+    fn request(
+        &mut self,
+        place @ (host, index): Place,
+        proposal: ReplicationStep,
+        basis: &Replication,
+    ) {
         if self.weakening == Some(Weakening::EarlyDrop)
             && matches!(proposal, ReplicationStep::Drop(_))
         {
-            self.execute(host, &Step::Resume, basis);
+            self.execute(place, &Step::Resume, basis);
         }
-        let command = Command::Volume(proposal.clone().at(VOLUME, basis.epoch));
+        let command = Command::Volume(proposal.clone().at(volume_id(index), basis.epoch));
         let ticket = if self.reaches_leader(host) { self.propose(vec![command]) } else { 0 };
-        self.hosts[host].daemon.request = Some(Request {
+        self.hosts[host].daemon.workers[index].request = Some(Request {
             ticket,
             step: Step::Propose(proposal),
             basis: basis.clone(),
@@ -111,27 +139,37 @@ impl Site {
     }
 
     /// `None` if the step fails.
-    fn execute(&mut self, host: usize, step: &Step, basis: &Replication) -> Option<()> {
-        let it = &mut self.hosts[host];
+    fn execute(&mut self, (host, index): Place, step: &Step, basis: &Replication) -> Option<()> {
+        let (now, host) = (self.now, &mut self.hosts[host]);
+        let is_stuck = host.is_failing(now) || host.hang.contains(&now);
+        let it = &mut host.copies[index];
         match *step {
-            Step::Down => it.detach(),
+            Step::Down => host.detach(index),
             Step::Disconnect => it.device.as_mut()?.link = Link::StandAlone,
             Step::Resume => {
                 it.device = Some(Device { link: Link::StandAlone, needs_peer: false, ..it.device? })
             }
             Step::Connect { discard: may_discard, .. } => {
-                let (peer, _) = basis.peer_of(it.id)?;
-                it.device =
-                    Some(Device { link: Link::Connecting, peer, may_discard, ..it.device? });
+                let (peer, _) = basis.peer_of(host.id)?;
+                it.device = Some(Device {
+                    link: Link::Connecting,
+                    peer,
+                    may_discard,
+                    differs: false,
+                    ..it.device?
+                });
             }
-            _ if self.now < it.failing_until => return None,
+            _ if is_stuck => return None,
+            Step::Mount { .. } if now < host.unmountable_until => return None,
+            Step::Import | Step::Create | Step::Enlarge(_) if now < host.full_until => return None,
             Step::Import | Step::Create => {
                 let is_consistent = *step == Step::Import;
                 let contents = if is_consistent { it.plain? } else { 0 };
                 it.image = Some(Image {
                     id: CopyId::from_random(self.random.id()),
-                    placed: basis.copies.get(&it.id)?.placed,
+                    placed: basis.copies.get(&host.id)?.placed,
                     size: basis.size,
+                    device_size: basis.size,
                     cached: contents,
                     flushed: contents,
                     is_consistent,
@@ -140,24 +178,54 @@ impl Site {
             Step::Attach => it.device = Some(Device::default()),
             Step::Mount { force } => {
                 it.image.filter(|image| image.is_consistent || force)?;
-                it.device = Some(Device { is_primary: true, needs_peer: false, ..it.device? });
+                it.device = Some(Device {
+                    is_primary: true,
+                    needs_peer: false,
+                    withheld: Some(basis.claimed),
+                    ..it.device?
+                });
                 it.plain = None;
             }
-            Step::Release => it.detach(),
+            Step::Release => host.detach(index),
             Step::Reset => {
-                it.detach();
                 it.image.as_mut()?.is_consistent = false;
+                host.detach(index);
             }
             Step::Enlarge(size) => it.image.as_mut()?.size = size,
             Step::Export => it.plain = Some(it.image?.cached),
-            Step::Resize(_) | Step::Propose(_) => {}
+            Step::Resize(size) => {
+                let image = it.image.as_mut()?;
+                let is_safe = image.device_size >= size || it.device?.link == Link::StandAlone;
+                assert!(is_safe, "a connected device can deadlock while it grows");
+                image.device_size = image.device_size.max(size);
+            }
+            Step::Verify => {
+                assert!(!it.device?.is_primary, "a primary can deadlock in a verification")
+            }
+            Step::Propose(_) | Step::DropCache | Step::Report => {}
         }
         Some(())
     }
 
-    fn run_tasks(&mut self, host: usize, volume: &Volume, assigned: &Assignment, may_report: bool) {
-        let it = &mut self.hosts[host];
-        let has_files = volume.replication.is_none() || it.device.is_some_and(|it| it.is_primary);
+    fn run_tasks(
+        &mut self,
+        host: usize,
+        known: &ClusterState,
+        assigned: &Assignment,
+        may_report: bool,
+    ) {
+        let (it, mut has_files) = (&mut self.hosts[host], true);
+        for (index, copy) in VOLUMES.zip(&mut it.copies) {
+            let volume =
+                known.volumes().get(volume_id(index)).expect("a volume is never forgotten");
+            let Some(record) = &volume.replication else { continue };
+            if let Some(device) = &mut copy.device {
+                device.withheld.take_if(|claim| {
+                    volume.node == it.id && record.is_mounted && record.claimed >= *claim
+                });
+            }
+            has_files &= copy.device.is_some_and(|it| it.is_primary && it.withheld.is_none());
+        }
         it.tasks.retain(|id, _| assigned.tasks.iter().any(|task| task.id == *id));
         let mut reports = Vec::new();
         for task in assigned.tasks.iter().filter(|task| !task.status.state.is_terminal()) {

@@ -9,7 +9,7 @@ use bramble_planner::volumes::mirror::Link;
 use super::{
     Weakening,
     history::Contents,
-    site::{Device, Host, Image, Site, VOLUME},
+    site::{Device, Host, Image, Place, Replica, SIZES, Site, VOLUMES, volume_id},
 };
 use crate::{Breach, invariants::Verdict};
 
@@ -24,17 +24,35 @@ impl Device {
 }
 
 impl Host {
-    /// Kills the writer, and loses the unflushed writes.
-    pub(super) fn detach(&mut self) {
-        self.device = None;
-        if let Some(image) = &mut self.image {
+    /// Kills the writer, and loses the volume's unflushed writes.
+    pub(super) fn detach(&mut self, volume: usize) {
+        let copy = &mut self.copies[volume];
+        if let Some(image) = &mut copy.image {
             image.cached = image.flushed;
         }
+        if copy.device.take().is_some_and(|device| device.is_primary) {
+            self.kill_tasks();
+        }
+    }
+
+    pub(super) fn cut_power(&mut self) {
+        VOLUMES.for_each(|volume| self.detach(volume));
+        self.kill_tasks();
+    }
+
+    /// Whether its disk returns errors.
+    pub(super) fn is_failing(&self, now: u64) -> bool {
+        now < self.failing_until.max(self.unplugged_until)
+    }
+
+    fn kill_tasks(&mut self) {
         for state in self.tasks.values_mut().filter(|it| **it == TaskState::Running) {
             *state = TaskState::Failed;
         }
     }
+}
 
+impl Replica {
     fn attached(&self) -> Option<(Device, Image)> {
         self.device.zip(self.image)
     }
@@ -42,11 +60,14 @@ impl Host {
 
 impl Site {
     /// Every copy that both Raft and DRBD would promote has every acknowledged write on its disk.
-    pub(super) fn check_copies(&self) -> Verdict {
-        let Some(replication) = &self.volume().replication else { return Ok(()) };
-        for host in self.hosts.iter().filter(|host| replication.is_in_sync(host.id)) {
-            if host.image.is_some_and(|it| it.is_consistent && !self.history.is_current(it.flushed))
-            {
+    pub(super) fn check_copies(&self, volume: usize) -> Verdict {
+        let Some(replication) = &self.volume(volume).replication else { return Ok(()) };
+        let is_listed =
+            |host: &&Host| replication.is_in_sync(host.id) || replication.fallback == Some(host.id);
+        let is_stale =
+            |image: Image| image.is_consistent && !self.histories[volume].is_current(image.flushed);
+        for host in self.hosts.iter().filter(is_listed) {
+            if host.copies[volume].image.is_some_and(is_stale) {
                 let text = format!("{} is listed as in sync, but is stale", host.id);
                 return Err(Breach { invariant: "no_stale_promotion", text });
             }
@@ -54,44 +75,50 @@ impl Site {
         Ok(())
     }
 
-    pub(super) fn run_kernel(&mut self, host: usize) -> Verdict {
+    pub(super) fn run_kernel(&mut self, place @ (host, volume): Place) -> Verdict {
         let has_writer = self.hosts[host].tasks.values().any(|it| *it == TaskState::Running);
-        let Some((mut device, mut image)) = self.hosts[host].attached() else {
-            let Some(plain) = self.hosts[host].plain.filter(|_| has_writer) else { return Ok(()) };
-            let written = self.write(host, plain)?;
-            self.hosts[host].plain = Some(written);
-            return self.acknowledge(host, written);
+        let Some((mut device, mut image)) = self.copy(place).attached() else {
+            let Some(plain) = self.copy(place).plain.filter(|_| has_writer) else { return Ok(()) };
+            let written = self.write(place, plain)?;
+            self.copy(place).plain = Some(written);
+            return self.acknowledge(place, written);
         };
-        device.has_failed |= self.now < self.hosts[host].failing_until;
-        if !device.has_failed && self.random.percent(60) {
+        device.has_failed |= self.hosts[host].is_failing(self.now);
+        if !device.has_failed
+            && !self.hosts[host].hang.contains(&self.now)
+            && self.random.percent(60)
+        {
             image.flushed = image.cached;
         }
-        let is_replicated = self.exchange(host, &mut device, &mut image);
+        let is_replicated = self.exchange(place, &mut device, &mut image);
         if self.weakening == Some(Weakening::LateWaiting) && device.link == Link::InSync {
             let known = self.hosts[host].daemon.known.as_ref();
-            let record = known.and_then(|it| it.0.volumes().get(VOLUME)?.replication.as_ref());
+            let record =
+                known.and_then(|it| it.0.volumes().get(volume_id(volume))?.replication.as_ref());
             device.needs_peer = record.is_none_or(|it| it.is_redundant());
         }
         if device.is_primary && !device.has_failed && !device.is_frozen() && has_writer {
             if !device.is_writing {
-                (image.cached, device.is_writing) = (self.write(host, image.cached)?, true);
+                (image.cached, device.is_writing) = (self.write(place, image.cached)?, true);
             } else if image.flushed == image.cached && (is_replicated || !device.needs_peer) {
                 device.is_writing = false;
-                self.acknowledge(host, image.flushed)?;
+                self.acknowledge(place, image.flushed)?;
             }
         }
-        (self.hosts[host].device, self.hosts[host].image) = (Some(device), Some(image));
+        *self.copy(place) =
+            Replica { device: Some(device), image: Some(image), ..*self.copy(place) };
         Ok(())
     }
 
     /// Talks to the peer, and returns whether it has flushed everything.
-    fn exchange(&mut self, host: usize, device: &mut Device, image: &mut Image) -> bool {
+    fn exchange(&mut self, (host, volume): Place, device: &mut Device, image: &mut Image) -> bool {
         let is_linked = |it: &Host| it.unlinked_until <= self.now;
         let place = self
             .hosts
             .iter()
             .position(|it| it.id == device.peer && is_linked(it) && is_linked(&self.hosts[host]));
-        let found = place.and_then(|place| Some((place, self.hosts[place].attached()?)));
+        let found =
+            place.and_then(|place| Some((place, self.hosts[place].copies[volume].attached()?)));
         let found = found.filter(|(_, (peer, _))| {
             let is_paired = match device.link {
                 Link::StandAlone => false,
@@ -113,9 +140,9 @@ impl Site {
         let is_source = image.is_consistent && rank(device, image) >= rank(&peer, &theirs);
         match device.link {
             Link::Connecting if is_source => {
-                self.shake_hands((device, image), (&mut peer, &mut theirs))
+                self.shake_hands(volume, (device, image), (&mut peer, &mut theirs))
             }
-            Link::Resyncing if is_source && self.random.percent(15) => {
+            Link::Resyncing if is_source && self.random.percent(30 * SIZES[0] / SIZES[volume]) => {
                 (theirs.cached, theirs.flushed, theirs.is_consistent) =
                     (image.cached, image.cached, true);
                 (device.link, peer.link, device.needs_peer) = (Link::InSync, Link::InSync, true);
@@ -123,20 +150,24 @@ impl Site {
             Link::InSync if device.is_primary => theirs.cached = image.cached,
             _ => {}
         }
-        (self.hosts[place].device, self.hosts[place].image) = (Some(peer), Some(theirs));
+        let copy = self.copy((place, volume));
+        (copy.device, copy.image) = (Some(peer), Some(theirs));
         device.link == Link::InSync && theirs.flushed == image.cached
     }
 
     fn shake_hands(
         &mut self,
+        volume: usize,
         (source, ours): (&mut Device, &Image),
         (target, theirs): (&mut Device, &mut Image),
     ) {
-        let is_split = theirs.is_consistent && !self.history.contains(ours.cached, theirs.cached);
+        let is_split =
+            theirs.is_consistent && !self.histories[volume].contains(ours.cached, theirs.cached);
         if target.is_primary || (is_split && !target.may_discard) {
             (source.link, target.link) = (Link::StandAlone, Link::StandAlone);
             return;
         }
+        theirs.device_size = theirs.device_size.max(ours.device_size);
         theirs.is_consistent &= theirs.flushed == ours.cached && theirs.cached == ours.cached;
         source.needs_peer = theirs.is_consistent;
         let link = if theirs.is_consistent { Link::InSync } else { Link::Resyncing };
@@ -146,32 +177,32 @@ impl Site {
         }
     }
 
-    fn write(&mut self, host: usize, onto: Contents) -> Result<Contents, Breach> {
+    fn write(&mut self, place @ (host, volume): Place, onto: Contents) -> Result<Contents, Breach> {
         // A fenced primary may still read old data, but cannot complete a write.
-        if self.hosts[host].id == self.volume().node {
-            self.check_contents(host, onto)?;
+        if self.hosts[host].id == self.volume(volume).node {
+            self.check_contents(place, onto)?;
         }
-        Ok(self.history.write(onto))
+        Ok(self.histories[volume].write(onto))
     }
 
-    fn acknowledge(&mut self, host: usize, write: Contents) -> Verdict {
-        let (writer, primary) = (self.hosts[host].id, self.volume().node);
+    fn acknowledge(&mut self, place @ (host, volume): Place, write: Contents) -> Verdict {
+        let (writer, primary) = (self.hosts[host].id, self.volume(volume).node);
         if writer != primary {
             let text = format!("{writer} completed a write after the claim of {primary}");
             return Err(Breach { invariant: "one_writer", text });
         }
-        self.check_contents(host, write)?;
-        self.history.acknowledged = write;
+        self.check_contents(place, write)?;
+        self.histories[volume].acknowledged = write;
         Ok(())
     }
 
-    fn check_contents(&self, host: usize, contents: Contents) -> Verdict {
-        if self.history.is_current(contents) {
+    fn check_contents(&self, (host, volume): Place, contents: Contents) -> Verdict {
+        if self.histories[volume].is_current(contents) {
             return Ok(());
         }
         let text = format!(
             "the task on {} lacks write {}",
-            self.hosts[host].id, self.history.acknowledged
+            self.hosts[host].id, self.histories[volume].acknowledged
         );
         Err(Breach { invariant: "no_lost_write", text })
     }

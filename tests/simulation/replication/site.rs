@@ -1,12 +1,12 @@
 //! The simulated nodes and their leader.
 
-use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
+use std::{collections::BTreeMap, fmt::Debug, ops::Range, sync::Arc};
 
 use bramble_cluster::{
     Assignment, ClusterState, Command, CopyId, Entry, Labels, Mount, MountKind, NodeAdmission,
     NodeDescription, NodeId, REPLICATION_AVAILABLE, REPLICATION_LABEL, Replication,
-    ReplicationCommand, ServiceId, ServiceMode, ServiceSpec, TaskId, TaskSpec, TaskState,
-    Timestamp, Version, Volume, VolumeCommand, VolumeCopy, VolumeId, VolumeReport,
+    ReplicationCommand, ReplicationStep, ServiceId, ServiceMode, ServiceSpec, TaskId, TaskSpec,
+    TaskState, Timestamp, Version, Volume, VolumeCommand, VolumeCopy, VolumeId, VolumeReport,
     format::Vocabulary,
 };
 use bramble_planner::{
@@ -18,9 +18,19 @@ use super::{
     Counts, Weakening,
     history::{Contents, History},
 };
-use crate::{Options, Random, invariants::Verdict, world::World};
+use crate::{Breach, Options, Random, invariants::Verdict, world::World};
 
-pub(super) const VOLUME: VolumeId = VolumeId::from_random(1);
+/// The sizes of the volumes. A larger one takes longer to resync.
+pub(super) const SIZES: [u64; 3] = [32 << 20, 64 << 20, 256 << 20];
+/// The volumes, as indexes.
+pub(super) const VOLUMES: Range<usize> = 0..SIZES.len();
+
+/// The index of a host, and that of a volume.
+pub(super) type Place = (usize, usize);
+
+pub(super) const fn volume_id(volume: usize) -> VolumeId {
+    VolumeId::from_random(volume as u128 + 1)
+}
 
 /// A node that can hold a copy. Each fault lasts until the time in its field.
 #[derive(Debug, Default)]
@@ -31,17 +41,38 @@ pub(super) struct Host {
     pub(super) leaderless_until: u64,
     pub(super) unlinked_until: u64,
     pub(super) failing_until: u64,
+    /// When the disk completes nothing.
+    pub(super) hang: Range<u64>,
+    pub(super) unmountable_until: u64,
+    /// The disk has no room for a new or larger image.
+    pub(super) full_until: u64,
+    /// The disk fails, and its images cannot be found.
+    pub(super) unplugged_until: u64,
+    pub(super) copies: [Replica; SIZES.len()],
+    pub(super) tasks: BTreeMap<TaskId, TaskState>,
+    pub(super) daemon: Daemon,
+}
+
+/// What a host has of one volume.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Replica {
+    /// The size at which the volume is full.
+    pub(super) full_size: u64,
     pub(super) plain: Option<Contents>,
     pub(super) image: Option<Image>,
     pub(super) device: Option<Device>,
-    pub(super) tasks: BTreeMap<TaskId, TaskState>,
-    pub(super) daemon: Daemon,
 }
 
 /// What a crash of the daemon erases.
 #[derive(Debug, Default)]
 pub(super) struct Daemon {
     pub(super) known: Option<Arc<(ClusterState, Assignment)>>,
+    pub(super) workers: [Worker; SIZES.len()],
+}
+
+/// The daemon's loop for one volume.
+#[derive(Debug, Default)]
+pub(super) struct Worker {
     pub(super) memory: Memory,
     pub(super) request: Option<Request>,
 }
@@ -61,6 +92,8 @@ pub(super) struct Image {
     pub(super) id: CopyId,
     pub(super) placed: Version,
     pub(super) size: u64,
+    /// The size of its DRBD device.
+    pub(super) device_size: u64,
     pub(super) cached: Contents,
     /// What survives a power cut.
     pub(super) flushed: Contents,
@@ -81,6 +114,10 @@ pub(super) struct Device {
     /// Whether the peer counts as up to date, so that no write completes without it.
     pub(super) needs_peer: bool,
     pub(super) is_writing: bool,
+    /// Whether a verification finds a difference.
+    pub(super) differs: bool,
+    /// The claim of a mount that admits no task yet.
+    pub(super) withheld: Option<u64>,
 }
 
 pub(super) struct Site {
@@ -91,7 +128,7 @@ pub(super) struct Site {
     pub(super) now: u64,
     pub(super) state: ClusterState,
     pub(super) hosts: Vec<Host>,
-    pub(super) history: History,
+    pub(super) histories: [History; SIZES.len()],
     pub(super) no_quorum_until: u64,
     pub(super) is_healing: bool,
     /// Whether a disk has failed or been destroyed since the last recovery.
@@ -104,7 +141,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// A leader without DRBD, two or three hosts, and a service with a plain volume.
+    /// A leader without DRBD, two or three hosts, and a service with plain volumes.
     pub(super) fn new(seed: u64, weakening: Option<Weakening>, is_traced: bool) -> Self {
         let mut world = World::new(seed, Options { tracks_volumes: true, ..Options::default() });
         let leader = world.boards[0].id;
@@ -115,7 +152,7 @@ impl Site {
             now: 1_000,
             state: ClusterState::default(),
             hosts: Vec::new(),
-            history: History::default(),
+            histories: Default::default(),
             no_quorum_until: 0,
             is_healing: true,
             has_lost_disk: false,
@@ -126,10 +163,14 @@ impl Site {
         };
         site.commit(vec![world.founding(), service(), Command::Volume(VolumeCommand::Track)]);
         site.hosts = (0..site.random.between(2, 3)).map(|_| site.admit()).collect();
-        site.hosts[0].plain = Some(0);
+        site.hosts[0].copies.iter_mut().for_each(|copy| copy.plain = Some(0));
         for node in Vec::from_iter(site.state.nodes().keys().copied()) {
-            let copy = VolumeCopy { id: VOLUME, name: "data".to_owned(), ..VolumeCopy::default() };
-            let copies = Vec::from_iter((node == site.hosts[0].id).then_some(copy));
+            let copy = |volume| VolumeCopy {
+                id: volume_id(volume),
+                name: format!("data-{volume}"),
+                ..VolumeCopy::default()
+            };
+            let copies = VOLUMES.map(copy).filter(|_| node == site.hosts[0].id).collect();
             let report =
                 VolumeReport { node, seen: site.state.version(), copies, failures: [].into() };
             site.commit(vec![Command::Volume(VolumeCommand::Report(report))]);
@@ -151,21 +192,25 @@ impl Site {
         Host { id, ..Host::default() }
     }
 
-    pub(super) fn volume(&self) -> &Volume {
-        self.state.volumes().get(VOLUME).expect("the volume is never forgotten")
+    pub(super) fn volume(&self, volume: usize) -> &Volume {
+        self.state.volumes().get(volume_id(volume)).expect("a volume is never forgotten")
+    }
+
+    pub(super) fn copy(&mut self, (host, volume): Place) -> &mut Replica {
+        &mut self.hosts[host].copies[volume]
     }
 
     /// Advances the clock, and lets the leader, the daemons and the kernels act in a random order.
     pub(super) fn tick(&mut self, milliseconds: u64) -> Verdict {
         self.now += milliseconds;
-        self.lead();
-        for _ in 0..4 * self.hosts.len() {
-            self.check_copies()?;
-            let host = self.random.index(self.hosts.len());
+        self.lead()?;
+        for _ in 0..4 * self.hosts.len() * SIZES.len() {
+            let place = (self.random.index(self.hosts.len()), self.random.index(SIZES.len()));
+            self.check_copies(place.1)?;
             if self.random.percent(40) {
-                self.run_daemon(host);
+                self.run_daemon(place);
             } else {
-                self.run_kernel(host)?;
+                self.run_kernel(place)?;
             }
         }
         Ok(())
@@ -196,10 +241,12 @@ impl Site {
         for command in &mut commands {
             if self.weakening == Some(Weakening::UncheckedEpoch)
                 && let Command::Volume(VolumeCommand::Replication(ReplicationCommand::Step {
+                    id,
                     epoch,
                     ..
                 })) = command
-                && let Some(replication) = &self.volume().replication
+                && let Some(replication) =
+                    self.state.volumes().get(*id).and_then(|it| it.replication.as_ref())
             {
                 *epoch = replication.epoch;
             }
@@ -233,17 +280,19 @@ impl Site {
         }
     }
 
-    fn lead(&mut self) {
+    fn lead(&mut self) -> Verdict {
         let now = Timestamp::from_millis(self.now);
         if self.now < self.no_quorum_until {
             self.heard.leading_since = now;
-            return self.heard.contacts.clear();
+            self.heard.contacts.clear();
+            return Ok(());
         }
         while let Some(due) = self.proposals.first_entry().filter(|it| it.key().0 <= self.now) {
             let ((_, ticket), commands) = due.remove_entry();
             let is_accepted = self.commit(commands);
             let is_answered = self.is_healing || self.random.percent(90);
-            let mut requests = self.hosts.iter_mut().filter_map(|it| it.daemon.request.as_mut());
+            let workers = self.hosts.iter_mut().flat_map(|host| &mut host.daemon.workers);
+            let mut requests = workers.filter_map(|worker| worker.request.as_mut());
             if let Some(request) = requests.find(|it| it.ticket == ticket && is_answered) {
                 (request.is_accepted, request.deadline) = (is_accepted, self.now);
             }
@@ -256,18 +305,51 @@ impl Site {
                 .insert(node, Contact { last_heard: now, is_connected: true, is_leaving: false });
         }
         let commands = self.planner.plan(&self.state, &self.heard, now).commands;
+        commands.iter().try_for_each(|command| self.check_nomination(command))?;
         if !commands.is_empty() {
             self.propose(commands);
+        }
+        Ok(())
+    }
+
+    /// A volume leaves a primary that is merely down only if all the others can follow.
+    fn check_nomination(&self, command: &Command) -> Verdict {
+        let Command::Volume(VolumeCommand::Replication(ReplicationCommand::Step {
+            id,
+            step: ReplicationStep::Nominate(Some(nominee)),
+            ..
+        })) = command
+        else {
+            return Ok(());
+        };
+        let mut volumes = VOLUMES.map(|volume| self.volume(volume));
+        let is_voluntary = volumes.clone().find(|volume| volume.copy.id == *id).is_some_and(|it| {
+            self.state.member(it.node).is_some()
+                && it.replication.as_ref().is_some_and(|record| record.is_in_sync(it.node))
+        });
+        let is_behind = |volume: &&Volume| {
+            volume.node != *nominee
+                && volume.replication.as_ref().is_none_or(|record| !record.is_in_sync(*nominee))
+        };
+        match volumes.find(is_behind).filter(|_| is_voluntary) {
+            Some(volume) => Err(Breach {
+                invariant: "groups_fail_over_whole",
+                text: format!("{nominee} was nominated for {id}, but lacks {}", volume.copy.name),
+            }),
+            None => Ok(()),
         }
     }
 }
 
 fn service() -> Command {
-    let (labels, options) = (Labels::new(), Labels::new());
-    let kind = MountKind::Volume { name: "data".to_owned(), labels, is_not_filled: false, options };
     let mut task = TaskSpec::default();
     task.container.image.name = "docker.io/library/postgres:latest".into();
-    task.container.mounts.push(Mount { kind, target: "/data".to_owned(), is_read_only: false });
+    for volume in VOLUMES {
+        let (name, labels, options) = (format!("data-{volume}"), Labels::new(), Labels::new());
+        let target = format!("/{name}");
+        let kind = MountKind::Volume { name, labels, is_not_filled: false, options };
+        task.container.mounts.push(Mount { kind, target, is_read_only: false });
+    }
     let spec = ServiceSpec {
         name: "db".to_owned(),
         labels: Labels::new(),

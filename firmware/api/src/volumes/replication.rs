@@ -1,4 +1,4 @@
-//! The status, conversion and promotion of replicated volumes.
+//! The status, conversion, verification and promotion of replicated volumes.
 
 use std::sync::Arc;
 
@@ -64,6 +64,23 @@ pub(super) async fn promote(
     // Docker's booleans would also take `off` as consent.
     let accepts_loss = matches!(parameters.text("accept-loss"), "1" | "true");
     Ok(Json(replication::promote(&control, &id, parameters.non_empty("to"), accepts_loss).await?))
+}
+
+/// `POST /bramble/volumes/{id}/verify`
+pub(super) async fn verify(
+    State(control): State<Arc<Control>>,
+    Path(id): Path<String>,
+) -> Result<Json<Replication>, ApiError> {
+    Ok(Json(replication::verify(&control, &id).await?))
+}
+
+/// `POST /bramble/volumes/{id}/repair?keep=NODE`
+pub(super) async fn repair(
+    State(control): State<Arc<Control>>,
+    Path(id): Path<String>,
+    parameters: Parameters,
+) -> Result<Json<Replication>, ApiError> {
+    Ok(Json(replication::repair(&control, &id, parameters.text("keep")).await?))
 }
 
 #[cfg(test)]

@@ -91,6 +91,10 @@ pub enum Volume {
     Replicate(replicate::Replicate),
     /// Continue with a stale copy of a replicated volume whose current copy is lost
     Promote(replicate::Promote),
+    /// Compare the copies of a replicated volume; exit with status 1 if they differ
+    Verify(replicate::Verify),
+    /// Keep one of two copies that differ, and rebuild the other from it
+    Repair(replicate::Repair),
     /// Back up a volume to a local file, or to its configured target with --now
     Backup(backup::Backup),
     /// Accept the disk or share that a backup target has now, after replacing it
@@ -169,6 +173,8 @@ impl Volume {
             Self::Discard { volume, on } => discard(client, &volume, on.node.as_deref()).await,
             Self::Replicate(replicate) => replicate.run(client).await,
             Self::Promote(promote) => promote.run(client).await,
+            Self::Verify(verify) => verify.run(client).await,
+            Self::Repair(repair) => repair.run(client).await,
             Self::Backup(backup) => backup.run(client).await,
             Self::AcceptTarget { target, node } => accept(client, &target, node.as_deref()).await,
             Self::Backups(backups) => backups.run(client).await,

@@ -4,6 +4,7 @@
 //! `docs/design/replication.md`.
 
 pub(crate) mod command;
+pub(crate) mod integrity;
 pub(crate) mod options;
 
 use std::{collections::BTreeMap, fmt};
@@ -11,7 +12,7 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Serialize};
 
 use super::Volume;
-use crate::{CopyId, NodeId, Timestamp, Version, VolumeId};
+use crate::{CopyId, Integrity, Mismatch, NodeId, Timestamp, Version, VolumeId};
 
 /// The engine label with a node's capability: [`REPLICATION_AVAILABLE`], or why it has none.
 /// It is a label because every release can store one.
@@ -54,6 +55,11 @@ pub struct Replication {
     pub needs_consent: bool,
     /// The node that a person wants to become the primary.
     pub move_to: Option<NodeId>,
+    /// `None` until the first verification, which needs [`crate::Feature::Verification`]. Only then
+    /// are `fallback` and the steps after `Verify` used.
+    pub integrity: Option<Integrity>,
+    /// The previous primary, while its copy is current because the new one has served no write.
+    pub fallback: Option<NodeId>,
 }
 
 /// The progress of a conversion. Tasks run only in [`Self::Active`].
@@ -151,6 +157,26 @@ impl Replication {
     /// Whether two copies are in sync.
     pub fn is_redundant(&self) -> bool {
         !self.needs_consent && self.copies.values().filter(|copy| copy.is_in_sync).count() > 1
+    }
+
+    /// The epoch in which an unfinished verification was requested.
+    pub fn pending_verification(&self) -> Option<u64> {
+        self.integrity.as_ref()?.requested
+    }
+
+    /// The unresolved difference between the copies.
+    pub fn mismatch(&self) -> Option<&Mismatch> {
+        self.integrity.as_ref()?.mismatch.as_ref()
+    }
+
+    /// The node whose copy is about to replace the other.
+    pub fn kept(&self) -> Option<NodeId> {
+        self.integrity.as_ref()?.keep
+    }
+
+    /// Whether a stale copy may be updated from the primary.
+    pub fn may_resync(&self) -> bool {
+        self.mismatch().is_none() && self.kept().is_none()
     }
 
     /// Whether the data is in the images rather than in the plain directory.

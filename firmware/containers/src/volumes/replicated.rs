@@ -32,6 +32,8 @@ const EXPORTED: &str = "exported";
 const EPOCH: &str = "epoch";
 /// Marks a volume that was created for a dump that is not loaded yet.
 const AWAITING_DUMP: &str = "awaiting-dump";
+/// The extension of a file beside a mount point, with the claim that the cluster may yet revert.
+const UNCONFIRMED: &str = "unconfirmed";
 /// Files that describe the data, and so stay beside it.
 const STATE_FILES: [&str; 3] = [FILLING, AWAITING_DUMP, "delivery.json"];
 
@@ -50,7 +52,7 @@ pub enum Backing {
     Plain,
     /// Its image is mounted.
     Mounted,
-    /// Its image is not mounted.
+    /// Its image is not mounted, or the cluster has yet to record that.
     Unmounted,
 }
 
@@ -59,7 +61,12 @@ impl Backing {
     pub fn of(home: &Path) -> Self {
         match mount_point(home) {
             None => Self::Plain,
-            Some(path) if is_mounted(&path).unwrap_or(false) => Self::Mounted,
+            Some(path)
+                if is_mounted(&path).unwrap_or(false)
+                    && !path.with_extension(UNCONFIRMED).exists() =>
+            {
+                Self::Mounted
+            }
             Some(_) => Self::Unmounted,
         }
     }
@@ -75,6 +82,27 @@ impl ReplicatedDirectory {
     /// Where to mount the image.
     pub fn mount_point(&self) -> &Path {
         &self.mount_point
+    }
+
+    /// The volume's files in the mounted image.
+    pub fn files(&self) -> PathBuf {
+        self.mount_point.join(DATA)
+    }
+
+    /// Keeps containers out of the next mount, until [`Self::confirm`] is called for this claim.
+    pub fn withhold(&self, claim: u64) -> io::Result<()> {
+        fs::create_dir_all(&self.mount_point)?;
+        fs::write(self.mount_point.with_extension(UNCONFIRMED), claim.to_string())
+    }
+
+    /// Admits containers, unless `claim` is from an outdated record. Returns whether it did.
+    pub fn confirm(&self, claim: u64) -> io::Result<bool> {
+        let marker = self.mount_point.with_extension(UNCONFIRMED);
+        let withheld = if_exists(fs::read_to_string(&marker))?.and_then(|text| text.parse().ok());
+        if withheld > Some(claim) {
+            return Ok(false);
+        }
+        if_exists(fs::remove_file(marker)).map(|_| true)
     }
 
     /// Copies the plain files into the mounted, empty image, and flushes it. `copy` copies the

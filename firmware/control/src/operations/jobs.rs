@@ -1,6 +1,7 @@
 //! The jobs that the leader gives to a volume's node. A job carries all that it needs, and continues
 //! if its leader is lost. The next leader's request waits for it and finds it done.
 
+mod growth;
 mod images;
 mod loader;
 
@@ -130,9 +131,18 @@ impl Job {
         if part.source != RestoreSource::Parent {
             let volume = staged(control, self.operation, self.part, part).await?;
             match self.action {
-                PartAction::Stage => output.notes = self.stage(control, part, &volume).await?,
+                PartAction::Stage => {
+                    output.notes = growth::retry(control, part, || {
+                        Box::pin(self.stage(control, part, &volume))
+                    })
+                    .await?
+                }
                 PartAction::Quiesce => drop(volume.quiesce().await?),
-                PartAction::Load => output.notes = self.load(control, part, &volume).await?,
+                PartAction::Load => {
+                    output.notes =
+                        growth::retry(control, part, || Box::pin(self.load(control, part, &volume)))
+                            .await?
+                }
                 PartAction::Switch => volume.switch(volume.quiesce().await?).await?,
                 PartAction::Undo => volume.undo(volume.quiesce().await?).await?,
                 PartAction::Clean => volume.clean(!self.has_failed).await?,

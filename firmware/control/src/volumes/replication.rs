@@ -1,11 +1,12 @@
-//! Converts, grows and promotes replicated volumes. These operations run on the leader and only
-//! record the request, so the work continues if the client disconnects.
+//! Converts, grows, verifies and promotes replicated volumes. These operations run on the leader
+//! and only record the request, so the work continues if the client disconnects.
 
 use std::time::Duration;
 
 use bramble_api_types::replication::Replication;
 use bramble_cluster::{
-    ClusterState, Labels, NodeId, ReplicationCommand, Version, Volume, replicated_size,
+    ClusterState, Feature, Labels, NodeId, ReplicationCommand, ReplicationStep, Version, Volume,
+    replicated_size,
 };
 
 use super::{
@@ -80,6 +81,37 @@ pub async fn promote(
         )));
     }
     submit(control, id, ReplicationCommand::Promote { id: volume.copy.id, node }).await
+}
+
+/// Requests a comparison of the copies.
+pub async fn verify(control: &Control, id: &str) -> Result<Replication, ControlError> {
+    submit_step(control, id, ReplicationStep::Verify).await
+}
+
+/// Resolves a mismatch: the copy on `keep` becomes the primary, and the other is rebuilt from it.
+pub async fn repair(control: &Control, id: &str, keep: &str) -> Result<Replication, ControlError> {
+    if keep.is_empty() {
+        return Err(ControlError::BadRequest("name the node whose copy to keep".to_owned()));
+    }
+    let state = control.cluster.state();
+    let (volume, node) = (by_id(&state, id)?, lookup::node(&state, keep)?.id);
+    if volume.nodes().all(|holder| holder != node) {
+        let (name, host) = (&volume.copy.name, state.hostname(node));
+        return Err(ControlError::Conflict(format!("volume {name} has no copy on {host}")));
+    }
+    submit_step(control, id, ReplicationStep::Keep(node)).await
+}
+
+async fn submit_step(
+    control: &Control,
+    id: &str,
+    step: ReplicationStep,
+) -> Result<Replication, ControlError> {
+    let state = control.cluster.state();
+    let volume = by_id(&state, id)?;
+    let epoch = volume.replication.as_ref().ok_or_else(|| not_replicated(volume))?.epoch;
+    state.require(Feature::Verification)?;
+    submit(control, id, ReplicationCommand::Step { id: volume.copy.id, epoch, step }).await
 }
 
 fn candidate<'a>(

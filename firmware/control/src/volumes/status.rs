@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_api_types::replication::{ReplicaStatus, Replication, ReplicationState as State};
+use bramble_api_types::{
+    json::rfc3339,
+    replication::{ReplicaStatus, Replication, ReplicationState as State},
+};
 use bramble_cluster::{ClusterState, NodeId, NodeState, Volume, VolumeId};
 use bramble_planner::health::Condition;
 pub use bramble_storage::mirror::MirrorStatus;
@@ -120,6 +123,8 @@ pub(super) fn recorded(volume: &Volume, is_ready: impl Fn(NodeId) -> bool) -> Re
             error: copy.failure.as_ref().map(|it| it.reason.clone()).unwrap_or_default(),
         })
     });
+    let integrity = replication.integrity.clone().unwrap_or_default();
+    let mismatch = integrity.mismatch.unwrap_or_default();
     Replication {
         state: State::Unknown,
         message: "is in an unknown state: no manager responded".to_owned(),
@@ -127,6 +132,10 @@ pub(super) fn recorded(volume: &Volume, is_ready: impl Fn(NodeId) -> bool) -> Re
         requested_size: replication.size,
         epoch: replication.epoch,
         copies: copies.collect(),
+        is_verifying: integrity.requested.is_some(),
+        verified_at: integrity.verified_at.map(rfc3339),
+        differing_bytes: mismatch.bytes,
+        differing_files: mismatch.files,
         ..plain
     }
 }

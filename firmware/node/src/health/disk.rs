@@ -2,7 +2,10 @@
 
 use std::{convert::Infallible, path::PathBuf, time::Duration};
 
+use bramble_cluster::FULL_LABEL;
+use bramble_host::room;
 use bramble_manager::Manager;
+use bramble_peering::Peering;
 use tokio::time::sleep;
 
 use super::HealthWarnings;
@@ -13,13 +16,21 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const SLOW: &str = "the data disk is slow, which delays cluster changes and leader elections: use \
                     a faster SD card or an SSD, or reduce other writes to it";
 
-/// Keeps these warnings current for the disk that holds `data_dir`.
-pub async fn watch(data_dir: PathBuf, manager: Manager, warnings: HealthWarnings) -> Infallible {
+/// Keeps these warnings and [`FULL_LABEL`] current for the disk that holds `data_dir`.
+pub async fn watch(
+    data_dir: PathBuf,
+    (manager, peering): (Manager, Peering),
+    warnings: HealthWarnings,
+) -> Infallible {
+    let mut was_full = false;
     loop {
         warnings.set("slow_disk", Vec::from_iter(manager.is_disk_slow().then(|| SLOW.to_owned())));
         let directory = data_dir.clone();
-        let shortage = bramble_threads::blocking(move || bramble_host::room::shortage(&directory));
-        let shortage = shortage.await;
+        let measure = move || (room::shortage(&directory), room::is_full(&directory, was_full));
+        let (shortage, is_full) = bramble_threads::blocking(measure).await;
+        if std::mem::replace(&mut was_full, is_full) != is_full {
+            peering.set_label(FULL_LABEL, is_full.then(|| "true".to_owned()));
+        }
         warnings.set("disk", shortage.into_iter().map(str::to_owned).collect());
         sleep(POLL_INTERVAL).await;
     }

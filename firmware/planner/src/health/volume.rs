@@ -66,7 +66,10 @@ impl Condition {
                 (Self::Healthy, format!("is in sync on {primary} (primary) and {}", copy.hostname))
             }
             (Some((node, copy)), _)
-                if works(state, node) && !copy.is_in_sync && copy.failure.is_none() =>
+                if works(state, node)
+                    && !copy.is_in_sync
+                    && copy.failure.is_none()
+                    && replication.may_resync() =>
             {
                 (Self::Syncing, format!("is syncing from {primary} to {}", copy.hostname))
             }

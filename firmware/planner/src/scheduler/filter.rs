@@ -151,6 +151,45 @@ pub(crate) fn fits_in_place_of(board: &Board<'_>, spec: &TaskSpec, old: &TaskSpe
         && new.reserved_nano_cpus <= free.nano_cpus.saturating_add(old.reserved_nano_cpus)
 }
 
+/// Why services that share data could not all start on a node. The placement, failover and handover
+/// of replicated volumes share this test, and therefore their rehearsals.
+pub(crate) fn group_obstacle(node: &Board<'_>, services: &[&Service]) -> Option<String> {
+    if node.node.spec.availability == Availability::Drain {
+        return Some("it is drained".to_owned());
+    }
+    let (state, mut free) = (node.cluster, node.free());
+    for service in services {
+        let (name, spec) = (&service.spec.name, &*service.spec.task);
+        let own = || state.tasks_on(node.id).filter(|task| task.service == service.id);
+        // A task that is already there has its reservation and its ports.
+        let is_new = !service.is_stopped && !own().any(|task| task.is_alive());
+        let needs = &spec.resources;
+        let shortage = if !is_new {
+            None
+        } else if needs.reserved_memory_bytes > free.memory_bytes {
+            Some(Refusal::Memory)
+        } else if needs.reserved_nano_cpus > free.nano_cpus {
+            Some(Refusal::Cpu)
+        } else {
+            let taken = host_ports(service).find(|port| node.ports.contains(port));
+            taken.map(|(port, protocol)| Refusal::Port(port, protocol))
+        };
+        let barred = is_barred(node, spec).then_some(Refusal::Encryption);
+        if let Some(refusal) = unfitness(node.node, spec).or(barred).or(shortage) {
+            return Some(format!("{name} cannot run there: {}", clause(refusal, None, free, spec)));
+        }
+        let is_idle = service.is_stopped || service.spec.mode.is_job();
+        if node.node.is_full() && !is_idle && !own().any(|task| state.runs(task)) {
+            return Some("its disk is full".to_owned());
+        }
+        if is_new {
+            free.memory_bytes -= needs.reserved_memory_bytes;
+            free.nano_cpus -= needs.reserved_nano_cpus;
+        }
+    }
+    None
+}
+
 /// Whether a task names an encrypted network and the node's kernel has no WireGuard.
 pub(crate) fn is_barred(board: &Board<'_>, spec: &TaskSpec) -> bool {
     let mut named = spec.networks.iter().filter_map(|it| board.cluster.network(&it.target));

@@ -5,6 +5,7 @@
 //! alone, `Mount` and `Resume`, therefore each consume a proposal that this daemon saw commit.
 
 mod memory;
+mod upkeep;
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use bramble_cluster::{
 };
 
 pub use self::memory::Memory;
-use crate::timing::PRIMARY_GRACE;
+use crate::timing::{DISK_STALL_TIMEOUT, PRIMARY_GRACE};
 
 /// After this many refused connections in a row, the copies have no common history.
 const REFUSALS: u32 = 3;
@@ -32,6 +33,10 @@ pub struct Observed {
     pub is_busy: bool,
     /// Random bytes, used if this node imports the volume.
     pub secret: ReplicationSecret,
+    /// How long the node's disk has had pending requests and completed none.
+    pub stall: Duration,
+    /// The share of the mounted volume's blocks or inodes that is used, whichever is larger.
+    pub used_percent: u8,
 }
 
 /// The file that holds a copy.
@@ -60,6 +65,12 @@ pub struct Device {
     pub has_failed: bool,
     /// The connection to the other copy.
     pub link: Link,
+    /// Whether the copies are being compared.
+    pub is_verifying: bool,
+    /// How much differs although the link is in sync.
+    pub differing_bytes: u64,
+    /// Its size.
+    pub bytes: u64,
 }
 
 /// The state of a DRBD connection.
@@ -109,18 +120,24 @@ pub enum Step {
     Down,
     /// Detach and forget DRBD's history, which causes a full resync.
     Reset,
-    /// Enlarge the image to this size, which cuts the connection.
+    /// Reserve space for this size in the image.
     Enlarge(u64),
-    /// Grow the device and the file system to this size.
+    /// Grow the disconnected device, and a primary's file system, to this size.
     Resize(u64),
     /// Copy the files into a plain directory.
     Export,
+    /// Evict the image from the page cache.
+    DropCache,
+    /// Start to compare the copies.
+    Verify,
+    /// Find the files that differ, and propose `Verified`.
+    Report,
 }
 
 impl Step {
     /// Whether it can block on a frozen volume, and so must run beside the steps that thaw it.
     pub const fn is_slow(&self) -> bool {
-        matches!(self, Self::Release | Self::Export)
+        matches!(self, Self::Release | Self::Export | Self::Report)
     }
 }
 
@@ -139,7 +156,8 @@ pub fn next_step(
     if memory.may_resume && observed.device.is_some_and(is_healthy) {
         return Some(Step::Resume);
     }
-    let is_stuck = observed.device.is_some_and(|it| it.is_frozen || it.has_failed);
+    let is_stuck = observed.device.is_some_and(|it| it.is_frozen || it.has_failed)
+        || observed.stall >= DISK_STALL_TIMEOUT;
     if replication.epoch < memory.epoch || (observed.is_busy && !is_stuck) {
         return None;
     }
@@ -234,6 +252,10 @@ impl Situation<'_> {
                 _ => Step::Disconnect,
             });
         }
+        // The last current copy keeps waiting, because its disk may only be busy.
+        if self.observed.stall >= DISK_STALL_TIMEOUT {
+            return self.fail("its disk does not respond").filter(|_| replication.is_redundant());
+        }
         if replication.handover == Some(Handover::Releasing) {
             return Some(Step::Release);
         }
@@ -245,8 +267,12 @@ impl Situation<'_> {
         }
         self.abort()
             .or_else(|| self.export(image))
+            .or_else(|| self.report(device))
+            .or_else(|| self.grow_device(device))
             .or_else(|| self.restore_redundancy(image, device))
-            .or_else(|| self.grow(image))
+            .or_else(|| self.grow_primary(image, device))
+            .or_else(|| self.request_growth())
+            .or_else(|| self.prepare_verification())
     }
 
     fn restore_redundancy(&self, image: Image, device: Device) -> Option<Step> {
@@ -261,18 +287,22 @@ impl Situation<'_> {
         if self.replication.needs_consent {
             return (device.link != Link::StandAlone).then_some(Step::Disconnect);
         }
-        if let Some(step) = self.abort().or_else(|| self.register(image)) {
+        let step = self.abort().or_else(|| self.register(image));
+        if let Some(step) = step.or_else(|| self.grow_device(device)) {
             return Some(step);
         }
         // An in-sync copy never connects: the primary must drop it first.
         if self.copy.is_in_sync {
-            return None;
+            return self.prepare_verification().or_else(|| self.compare(device));
         }
         // Between two secondaries, DRBD would resync from a crashed primary even if it is stale.
-        if self.volume.node == self.node || !self.replication.is_mounted {
+        if self.volume.node == self.node || !self.replication.is_mounted || self.awaits_growth() {
             return None;
         }
-        if device.link == Link::StandAlone && self.memory.connects >= REFUSALS {
+        if device.link == Link::StandAlone
+            && self.memory.connects >= REFUSALS
+            && self.replication.may_resync()
+        {
             return Some(Step::Reset);
         }
         self.connect(device, true)
@@ -281,7 +311,9 @@ impl Situation<'_> {
     /// `None` if the connection is known to lead to the recorded peer, or there is neither.
     fn connect(&self, device: Device, discard: bool) -> Option<Step> {
         let peer = self.replication.peer_of(self.node).map(|(_, peer)| peer);
-        let peer = peer.filter(|it| it.failure.is_none()).and_then(|it| it.id);
+        let peer = peer
+            .filter(|it| it.failure.is_none() && self.replication.may_resync())
+            .and_then(|it| it.id);
         if device.link == Link::StandAlone {
             return peer.map(|peer| Step::Connect { peer, discard });
         }
@@ -299,19 +331,6 @@ impl Situation<'_> {
         let has_recovered = copy.failure.is_some() && !copy.is_in_sync;
         let is_news = copy.id != Some(id) || copy.size != size || has_recovered;
         is_news.then_some(Step::Propose(ReplicationStep::Register { node, copy: id, size }))
-    }
-
-    /// The primary grows last, because it cannot shrink again if its peer has no room.
-    fn grow(&self, image: Image) -> Option<Step> {
-        let Replication { size, usable_size, .. } = *self.replication;
-        if self.replication.peer_of(self.node).is_some_and(|(_, peer)| peer.size < size) {
-            return None;
-        }
-        let step = match self.memory.resized == size {
-            true => Step::Propose(ReplicationStep::Resized(size)),
-            false => Step::Resize(size),
-        };
-        self.register(image).or_else(|| (usable_size < size).then_some(step))
     }
 
     fn export(&self, image: Image) -> Option<Step> {

@@ -9,12 +9,12 @@ pub(crate) mod requests;
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    ClusterState, Command, Handover, NodeId, NodeState, Replication, ReplicationPhase,
+    ClusterState, Command, Feature, Handover, NodeId, NodeState, Replication, ReplicationPhase,
     ReplicationStep as Step, Service, Task, Volume,
 };
 
 use self::placement::Placement;
-use crate::{draft::Draft, plan::Subject, view::View};
+use crate::{draft::Draft, plan::Subject, timing::VERIFY_INTERVAL, view::View};
 
 /// Takes each replicated volume one step further.
 pub(super) fn reconcile(view: &View<'_>, draft: &mut Draft<'_>) {
@@ -80,11 +80,20 @@ fn next_step(
         return Some(Step::CancelMove(reason));
     }
     if state.volume_outage(volume).is_some() {
+        if placement.can_revert() {
+            return Some(Step::Revert);
+        }
         let is_up = |node: &NodeId| view.board(*node).is_some_and(|it| it.state != NodeState::Down);
         let forced =
             replication.nominee.filter(|node| replication.forced == Some(*node) && is_up(node));
         let nominee = forced.or_else(|| placement.successor());
         return (nominee != replication.nominee).then_some(Step::Nominate(nominee));
+    }
+    if replication.kept() == Some(volume.node)
+        && replication.is_serving()
+        && replication.nominee.is_none()
+    {
+        return Some(Step::Discard);
     }
     let home = placement.home().filter(|node| *node != volume.node);
     let target = home.filter(|node| placement.can_hand_over(*node));
@@ -99,6 +108,25 @@ fn next_step(
         (Some(_), None) => Some(Step::HandOver(None)),
         // The primary has returned before the nominee claimed.
         (None, None) if replication.nominee.is_some() => Some(Step::Nominate(None)),
-        (None, None) => placement.new_secondary(home, draft).map(Step::Place),
+        (None, None) => {
+            let placed = placement.new_secondary(home, draft).map(Step::Place);
+            placed
+                .or_else(|| is_verification_due(state, replication, draft).then_some(Step::Verify))
+        }
     }
+}
+
+fn is_verification_due(
+    state: &ClusterState,
+    replication: &Replication,
+    draft: &mut Draft<'_>,
+) -> bool {
+    if !(replication.is_serving() && replication.is_redundant()) {
+        return false;
+    }
+    let Some(integrity) = &replication.integrity else {
+        return state.supports(Feature::Verification);
+    };
+    integrity.requested.is_none()
+        && integrity.verified_at.is_none_or(|at| draft.is_due(at + VERIFY_INTERVAL))
 }

@@ -4,14 +4,25 @@
 
 use std::{fs, io, path::PathBuf};
 
-use bramble_cluster::{CopyId, Version, VolumeCopy, VolumeId};
+use bramble_cluster::{CopyId, Mismatch, Version, VolumeCopy, VolumeId, chain};
 use bramble_containers::{Layout, ReplicatedDirectory};
-use bramble_drbd::{Content, DriverError, Replica};
+use bramble_drbd::{Content, DriverError, Link, Replica};
 use bramble_durable::if_exists;
 use serde::{Deserialize, Serialize};
 
 const REPLICAS: &str = "replicas";
 const RECORD: &str = "copy.json";
+/// The modules that a node's first task would load, during a failover.
+const TASK_MODULES: [&str; 8] = [
+    "veth",
+    "nf_tables",
+    "nft_chain_nat",
+    "nft_nat",
+    "nft_masq",
+    "nft_ct",
+    "nft_numgen",
+    "nf_conntrack_netlink",
+];
 
 /// An operation on a copy failed.
 #[derive(Debug, thiserror::Error)]
@@ -63,6 +74,21 @@ impl LocalCopy {
         self.save(record)
     }
 
+    /// Connects to the other copy, and gets the kernel ready to run the volume's tasks.
+    pub(super) fn connect(&self, link: &Link) -> Result<(), CopyError> {
+        self.replica.connect(link)?;
+        for module in TASK_MODULES {
+            if let Err(error) = bramble_drbd::load_module(module) {
+                tracing::debug!(
+                    module,
+                    error = chain(&error),
+                    "failed to load a module in advance"
+                );
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn import(&self, volume: &VolumeCopy, record: &Record) -> Result<(), CopyError> {
         self.allocate(record.size, Content::FileSystem)?;
         self.replica.attach()?;
@@ -80,7 +106,13 @@ impl LocalCopy {
         self.directory.link(volume).or_else(|error| self.down().and_then(|()| Err(error.into())))
     }
 
-    pub(super) fn mount(&self, volume: &VolumeCopy, force: bool) -> Result<(), CopyError> {
+    pub(super) fn mount(
+        &self,
+        volume: &VolumeCopy,
+        claim: u64,
+        force: bool,
+    ) -> Result<(), CopyError> {
+        self.directory.withhold(claim)?;
         self.directory.link(volume)?;
         self.replica.promote(force)?;
         self.replica.mount(self.directory.mount_point())?;
@@ -88,8 +120,18 @@ impl LocalCopy {
     }
 
     pub(super) fn enlarge(&self, size: u64) -> Result<(), CopyError> {
-        self.replica.grow(size)?;
+        self.replica.reserve(size)?;
         self.record()?.map_or(Ok(()), |record| self.save(&Record { size, ..record }))
+    }
+
+    /// Describes a difference of this size.
+    pub(super) fn mismatch(&self, bytes: u64) -> Mismatch {
+        let found = self.replica.differing_files(&self.directory.files(), Mismatch::FILES);
+        let found = found.inspect_err(|error| {
+            tracing::warn!(error = chain(error), "failed to find the files that differ");
+        });
+        let files = found.iter().flatten().map(|path| path.to_string_lossy().into_owned());
+        Mismatch { bytes, files: files.collect() }
     }
 
     /// Flushes first: a teardown discards pending writes if the peer is lost meanwhile.

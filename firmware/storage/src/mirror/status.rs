@@ -1,11 +1,15 @@
 //! The live state of this node's copies. It changes too often to go through the log.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use bramble_cluster::VolumeId;
-use bramble_drbd::{Connection, Status};
+use bramble_drbd::{Connection, Status, Usage};
+use bramble_planner::timing::DISK_STALL_TIMEOUT;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+
+/// A volume that is this full has failed to grow in time.
+const FULL_PERCENT: u8 = 95;
 
 /// The state of one copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +29,13 @@ pub struct MirrorStatus {
     pub out_of_sync_bytes: u64,
     /// The error of an operation that keeps failing; empty if there is none.
     pub error: String,
+    /// The share of the mounted volume's blocks or inodes that is used, whichever is larger.
+    pub used_percent: Option<u8>,
+    /// Whether its file system refuses writes after an error.
+    pub is_read_only: bool,
+    /// How long its disk has had pending requests and completed none.
+    #[serde(skip)]
+    pub stall: Duration,
 }
 
 /// The states of all copies on this node. Clones share them.
@@ -32,8 +43,8 @@ pub struct MirrorStatus {
 pub struct Mirrors(watch::Sender<BTreeMap<VolumeId, MirrorStatus>>);
 
 impl MirrorStatus {
-    pub(super) fn new(status: Option<&Status>, error: String) -> Self {
-        let Some(status) = status else { return Self { error, ..Self::default() } };
+    pub(super) fn new(status: Option<&Status>, usage: Option<Usage>, stall: Duration) -> Self {
+        let Some(status) = status else { return Self::default() };
         Self {
             is_primary: status.is_primary,
             is_connected: matches!(
@@ -44,8 +55,27 @@ impl MirrorStatus {
             resync_percent: status.resync_percent(),
             bytes: status.bytes,
             out_of_sync_bytes: status.out_of_sync_bytes,
-            error,
+            error: String::new(),
+            used_percent: usage.map(|usage| usage.percent),
+            is_read_only: usage.is_some_and(|usage| usage.is_read_only),
+            stall,
         }
+    }
+
+    /// Contains no measurement, because every change of a warning is a write to the Raft log.
+    pub(super) fn warning(&self) -> Option<&str> {
+        Some(if !self.error.is_empty() {
+            &self.error
+        } else if self.stall >= DISK_STALL_TIMEOUT {
+            "its disk does not respond"
+        } else if self.is_read_only {
+            "it is read-only after a file system error: back it up, run `bramble volume verify`, \
+             and reboot the node to repair it"
+        } else if self.used_percent >= Some(FULL_PERCENT) {
+            "it is full: delete files, or free space on both of its nodes so that it can grow"
+        } else {
+            return None;
+        })
     }
 }
 
@@ -55,7 +85,12 @@ impl Mirrors {
         self.0.borrow().clone()
     }
 
-    /// Notifies when an error appears or disappears.
+    /// The longest stall of any copy. They share a disk, so idle volumes fail over with busy ones.
+    pub(super) fn stall(&self) -> Duration {
+        self.0.borrow().values().map(|status| status.stall).max().unwrap_or_default()
+    }
+
+    /// Notifies when a warning appears or disappears.
     pub(super) fn subscribe(&self) -> watch::Receiver<BTreeMap<VolumeId, MirrorStatus>> {
         self.0.subscribe()
     }
@@ -63,9 +98,9 @@ impl Mirrors {
     /// Replaces or removes the state of a copy.
     pub fn set(&self, id: VolumeId, status: Option<MirrorStatus>) {
         self.0.send_if_modified(|all| {
-            let old = all.remove(&id).map(|it| it.error);
+            let old = all.remove(&id);
             all.extend(status.map(|status| (id, status)));
-            old.as_ref() != all.get(&id).map(|it| &it.error)
+            old.as_ref().map(MirrorStatus::warning) != all.get(&id).map(MirrorStatus::warning)
         });
     }
 }

@@ -1,5 +1,6 @@
 //! The loop of one replicated volume: observe, decide, run one step.
 
+mod gauges;
 mod steps;
 
 use std::{
@@ -23,6 +24,7 @@ use tokio::{
 };
 use tracing::{info, warn};
 
+use self::gauges::Gauges;
 use super::{
     local::{LocalCopy, Record},
     status::{MirrorStatus, Mirrors},
@@ -60,6 +62,9 @@ pub(super) struct Worker {
     /// The image's record, cached so that a stalled disk does not stall the loop. `None` if unread.
     record: Option<Option<Record>>,
     device: Option<Device>,
+    gauges: Gauges,
+    /// Whether containers are known to be admitted to the mount.
+    is_confirmed: bool,
     endpoint: Option<SocketAddr>,
     /// Keeps restores and new containers out during a conversion.
     hold: Option<HeldVolume>,
@@ -100,6 +105,8 @@ impl Worker {
             memory: Memory::default(),
             record: None,
             device: None,
+            gauges: Gauges::default(),
+            is_confirmed: false,
             endpoint: None,
             hold: None,
             may_have_export: true,
@@ -156,6 +163,10 @@ impl Worker {
             return self.spawn(LocalCopy::down).await.map(|()| false);
         };
 
+        if !self.is_confirmed && volume.node == node && replication.is_mounted {
+            self.is_confirmed =
+                self.local.directory.confirm(replication.claimed).map_err(|error| chain(&error))?;
+        }
         let is_stuck = self.device.is_some_and(|it| it.is_frozen || it.has_failed);
         if replication.is_serving() && job.is_none() && !is_stuck {
             self.end_conversion(replication.epoch).await?;
@@ -172,6 +183,8 @@ impl Worker {
             device: self.device,
             is_busy: job.is_some(),
             secret: ReplicationSecret(random()?),
+            stall: self.mirrors.stall(),
+            used_percent: self.gauges.usage.map_or(0, |usage| usage.percent),
         };
         let step = next_step(node, volume, &observed, &mut self.memory);
         let step = step.filter(|it| endpoint.is_some() || !matches!(it, Step::Connect { .. }));
@@ -201,6 +214,9 @@ impl Worker {
         {
             self.record = None;
         }
+        if matches!(step, Step::Resize(_)) {
+            self.gauges = Gauges::default();
+        }
         outcome.map_err(|error| format!("cannot {}: {error}", steps::describe(step)))?;
         let (epoch, took) = (basis.epoch, started.elapsed());
         info!(volume = self.name, epoch, ?took, "replication: {}", steps::describe(step));
@@ -214,7 +230,12 @@ impl Worker {
             info!(volume = self.name, "replication: the device is {}", summary(status.as_ref()));
         }
         let error = if self.failures == BACKOFF_STEPS { self.error.clone() } else { String::new() };
-        self.mirrors.set(self.id, Some(MirrorStatus::new(status.as_ref(), error)));
+        match device.is_some_and(|it| it.is_primary && !it.has_failed) {
+            true => self.gauges.update(&self.local.replica),
+            false => self.gauges = Gauges::default(),
+        }
+        let status = MirrorStatus::new(status.as_ref(), self.gauges.usage, self.gauges.stall());
+        self.mirrors.set(self.id, Some(MirrorStatus { error, ..status }));
         Ok(())
     }
 
@@ -271,12 +292,17 @@ impl Worker {
     }
 
     fn propose(&self, command: VolumeCommand) -> BoxFuture<'static, Outcome> {
-        let response =
-            timeout(PROPOSAL_TIMEOUT * (self.failures + 1), (self.node.propose)(command));
-        response
-            .map(|it| it.unwrap_or_else(|_| Err("no response from a leader".to_owned())))
-            .boxed()
+        propose(&self.node, command, self.failures)
     }
+}
+
+fn propose(
+    node: &Reconciler,
+    command: VolumeCommand,
+    failures: u32,
+) -> BoxFuture<'static, Outcome> {
+    let response = timeout(PROPOSAL_TIMEOUT * (failures + 1), (node.propose)(command));
+    response.map(|it| it.unwrap_or_else(|_| Err("no response from a leader".to_owned()))).boxed()
 }
 
 fn retired(map: &NetworkMap, node: NodeId, id: VolumeId) -> Option<RetiredCopy> {
@@ -291,6 +317,9 @@ fn device(status: &Status) -> Device {
         is_up_to_date: status.disk == Disk::UpToDate,
         is_inconsistent: status.disk == Disk::Inconsistent,
         has_failed: status.has_disk_failed,
+        is_verifying: status.is_verifying,
+        differing_bytes: if status.is_in_sync() { status.out_of_sync_bytes } else { 0 },
+        bytes: status.bytes,
         link: match status.connection {
             Connection::StandAlone => Link::StandAlone,
             Connection::Connecting => Link::Connecting,

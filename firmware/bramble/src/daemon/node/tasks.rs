@@ -41,8 +41,8 @@ pub(super) fn start_controllers(
     }
     tasks.spawn(floating_ip::watch(agent.clone(), warnings.clone()).err_into());
     tasks.spawn(health::publish(warnings.clone(), peering.clone()).err_into());
-    let data_dir = daemon.data_dir.clone();
-    tasks.spawn(health::disk::watch(data_dir, manager.clone(), warnings.clone()).map(Ok));
+    let (data_dir, handles) = (daemon.data_dir.clone(), (manager.clone(), peering.clone()));
+    tasks.spawn(health::disk::watch(data_dir, handles, warnings.clone()).map(Ok));
     tasks.spawn(
         health::cluster::watch(peering.clone(), manager.clone(), warnings.clone()).err_into(),
     );

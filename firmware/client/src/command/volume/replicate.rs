@@ -1,4 +1,4 @@
-//! `bramble volume replicate` and `bramble volume promote`
+//! `bramble volume replicate`, `promote`, `verify` and `repair`
 
 use std::time::{Duration, Instant};
 
@@ -57,12 +57,37 @@ pub struct Promote {
     detach: bool,
 }
 
+/// The arguments of `volume verify`.
+#[derive(Debug, Args)]
+pub struct Verify {
+    /// Volume name or ID
+    volume: String,
+    /// Do not wait for the result
+    #[arg(short, long)]
+    detach: bool,
+}
+
+/// The arguments of `volume repair`.
+#[derive(Debug, Args)]
+pub struct Repair {
+    /// Volume name or ID
+    volume: String,
+    /// Node with the good copy. The other copy is deleted
+    #[arg(long, value_name = "NODE")]
+    keep: String,
+    /// Do not wait until the copies are in sync
+    #[arg(short, long)]
+    detach: bool,
+}
+
 /// What a command waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Goal {
     Redundant,
     Plain,
     Mounted,
+    Verified,
+    Repaired,
 }
 
 impl Replicate {
@@ -82,14 +107,28 @@ impl Replicate {
 
 impl Promote {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let found = place::named(client, &self.volume, None).await?;
-        let replicated =
-            place::prefer(found.iter().collect(), |it| place::replication(it).is_some());
-        let volume = place::only(&place::prefer(replicated, |it| it.status != "superseded"))?;
+        let volume = &find_replicated(client, &self.volume).await?;
         let node = place::resolve_node(client, self.node.as_deref()).await?;
         let query =
             Query::new().with_flag("accept-loss", self.accept_loss).with_optional("to", node);
         request(client, volume, "promote", &query, (!self.detach).then_some(Goal::Mounted)).await
+    }
+}
+
+impl Verify {
+    pub(super) async fn run(self, client: &Client) -> Result<()> {
+        let volume = find_replicated(client, &self.volume).await?;
+        request(client, &volume, "verify", &Query::new(), (!self.detach).then_some(Goal::Verified))
+            .await
+    }
+}
+
+impl Repair {
+    pub(super) async fn run(self, client: &Client) -> Result<()> {
+        let volume = find_replicated(client, &self.volume).await?;
+        let query = Query::new()
+            .with_optional("keep", place::resolve_node(client, Some(&self.keep)).await?);
+        request(client, &volume, "repair", &query, (!self.detach).then_some(Goal::Repaired)).await
     }
 }
 
@@ -103,6 +142,13 @@ impl Goal {
                 "the promotion failed, so the copy may be incomplete; volume {name} {message}"
             ),
             Self::Mounted => Ok(is_mounted || status.state == State::Plain),
+            Self::Verified | Self::Repaired if status.state == State::Plain => {
+                bail!("volume {name} {message}")
+            }
+            Self::Verified if status.is_verifying => Ok(false),
+            Self::Verified if status.differing_bytes > 0 => bail!("volume {name} {message}"),
+            Self::Verified => Ok(true),
+            Self::Repaired => Ok(status.state == State::Healthy),
             _ if !error.is_empty() => bail!("{error}; volume {name} {message}"),
             Self::Plain if !is_mounted => Ok(status.state == State::Plain),
             Self::Redundant if status.state != State::Plain => {
@@ -111,6 +157,12 @@ impl Goal {
             _ => bail!("the conversion was cancelled; volume {name} {message}"),
         }
     }
+}
+
+async fn find_replicated(client: &Client, name: &str) -> Result<ListedVolume> {
+    let found = place::named(client, name, None).await?;
+    let replicated = place::prefer(found.iter().collect(), |it| place::replication(it).is_some());
+    place::only(&place::prefer(replicated, |it| it.status != "superseded")).cloned()
 }
 
 /// The size of a replicated volume, or twice the data of a plain one in whole GiB.
@@ -168,7 +220,8 @@ async fn follow(
                 let is_stalled = matches!(
                     status.state,
                     State::Degraded | State::Unavailable | State::FailingOver
-                ) && !goal.is_reached(&status)?;
+                ) && !goal.is_reached(&status)?
+                    && !(status.is_verifying && status.copies_in_sync() > 1);
                 is_stalled.then(|| anyhow!("volume {} {}", status.name, status.message))
             }
             Err(error) if is_not_found(&error) => return Err(error),

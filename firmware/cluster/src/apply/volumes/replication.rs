@@ -193,6 +193,7 @@ impl ClusterState {
                 forced: None,
                 handover: None,
                 move_to: None,
+                fallback: None,
                 ..before.clone()
             };
             self.store_replicated(

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Handover, ReplicationSecret, RetiredCopy};
-use crate::{Command, CopyId, NodeId, Version, VolumeCommand, VolumeId};
+use crate::{Command, CopyId, Mismatch, NodeId, Version, VolumeCommand, VolumeId};
 
 /// A change to replicated volumes. See [`crate::Feature::Replication`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,6 +98,22 @@ pub enum ReplicationStep {
     HandOver(Option<Handover>),
     /// Leader: the requested move ends for this reason.
     CancelMove(String),
+    /// The copies are to be compared.
+    Verify,
+    /// The secondary has seen its comparison end.
+    Compared,
+    /// The primary's running verification has found a difference.
+    Differs(Mismatch),
+    /// The primary reports the result of a comparison.
+    Verified(Option<Mismatch>),
+    /// A person has resolved a mismatch in favour of this node's copy.
+    Keep(NodeId),
+    /// Leader: the kept copy serves the volume, so the other is retired.
+    Discard,
+    /// Leader: a takeover has failed, and the previous primary gets the volume back.
+    Revert,
+    /// The primary requests this size, because the volume is nearly full.
+    Grow(u64),
 }
 
 impl ReplicationStep {

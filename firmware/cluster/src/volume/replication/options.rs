@@ -7,8 +7,8 @@ const MIB: u64 = 1 << 20;
 /// Below this, the journal and metadata leave little room for files.
 const MIN_SIZE: u64 = 32 * MIB;
 
-/// DRBD's bitmap takes 32 MiB of memory per TiB.
-const MAX_SIZE: u64 = 1 << 40;
+/// The largest volume. DRBD's bitmap takes 32 MiB of memory per TiB.
+pub const MAX_REPLICATED_SIZE: u64 = 1 << 40;
 
 /// The size of the replicated volume that driver options request; `None` for a plain volume.
 ///
@@ -40,7 +40,7 @@ pub fn plain_options(options: &Labels) -> Labels {
 
 /// Rounds a size up to whole MiB.
 pub(crate) fn checked_size(size: u64) -> Result<u64, Rejection> {
-    if !(MIN_SIZE..=MAX_SIZE).contains(&size) {
+    if !(MIN_SIZE..=MAX_REPLICATED_SIZE).contains(&size) {
         return Err(Rejection::invalid("size", "a replicated volume holds between 32m and 1t"));
     }
     Ok(size.next_multiple_of(MIB))

@@ -12,6 +12,8 @@ const ATTEMPTS: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The longest pause is 43 minutes, which gives the leader time to replace the copy.
 const RETRY_DOUBLINGS: u32 = 9;
+/// The pause before a growth that did not succeed is requested again.
+const GROWTH_RETRY_DELAY: Duration = Duration::from_secs(3_600);
 
 /// The outcomes of earlier steps. A new daemon starts with the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -38,6 +40,17 @@ pub struct Memory {
     pub(super) exported: Option<u64>,
     /// The size that the file system was grown to.
     pub(super) resized: u64,
+    /// The size and time of the last attempt to grow.
+    pub(super) last_resize: Option<(u64, Duration)>,
+    /// When the next growth may be requested.
+    pub(super) grow_at: Duration,
+    /// Whether the image was attached since a verification was last prepared.
+    pub(super) is_unverified: bool,
+    /// The verification request for which the cache was dropped.
+    pub(super) uncached: Option<u64>,
+    pub(super) uncached_at: Duration,
+    /// The request whose verification was started on the current connection.
+    pub(super) verifying: Option<u64>,
     attempts: u32,
     failures: u32,
 }
@@ -56,8 +69,11 @@ impl Memory {
         if matches!(step, Step::Mount { .. } | Step::Connect { .. } | Step::Down) {
             self.claim = None;
         }
+        if let Step::Resize(size) = step {
+            self.last_resize = Some((*size, now));
+        }
         match outcome {
-            Ok(()) => self.succeeded(step, basis.epoch, now),
+            Ok(()) => self.succeeded(step, basis, now),
             Err(reason) => self.failed(step, basis, reason, now),
         }
     }
@@ -74,10 +90,13 @@ impl Memory {
         }
         if link == Link::InSync {
             self.failures = 0;
+        } else {
+            (self.uncached, self.verifying) = (None, None);
         }
     }
 
-    fn succeeded(&mut self, step: &Step, epoch: u64, now: Duration) {
+    fn succeeded(&mut self, step: &Step, basis: &Replication, now: Duration) {
+        let epoch = basis.epoch;
         match step {
             Step::Propose(proposal) => {
                 self.epoch = epoch + 1;
@@ -86,10 +105,20 @@ impl Memory {
                     ReplicationStep::Drop(_) => self.may_resume = true,
                     ReplicationStep::Fail { .. } if self.error.is_none() => self.back_off(now),
                     ReplicationStep::Fail { .. } => self.error = None,
+                    ReplicationStep::Grow(_) => self.grow_at = now + GROWTH_RETRY_DELAY,
+                    ReplicationStep::Resized(_) => self.grow_at = now,
                     _ => {}
                 }
             }
-            Step::Attach => (self.error, self.unconnected_since) = (None, Some(now)),
+            Step::Attach => {
+                (self.error, self.unconnected_since, self.is_unverified) = (None, Some(now), true)
+            }
+            Step::DropCache => {
+                (self.uncached, self.uncached_at) = (basis.pending_verification(), now);
+                self.is_unverified = false;
+            }
+            Step::Verify => self.verifying = basis.pending_verification(),
+            Step::Report => self.epoch = epoch + 1,
             Step::Connect { peer, .. } => {
                 (self.peer, self.attempts) = (Some(*peer), 0);
                 self.connects = self.connects.saturating_add(1);

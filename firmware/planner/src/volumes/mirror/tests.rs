@@ -40,6 +40,7 @@ impl Node {
             is_mounted: is_primary,
             is_up_to_date: true,
             link: Link::InSync,
+            bytes: 64,
             ..Device::default()
         });
         Self {
@@ -58,7 +59,7 @@ impl Node {
         let mut node = Self::new(number);
         node.observed.device = None;
         node.takes(&Step::Attach, true);
-        node.observed.device = Some(Device { is_up_to_date: true, ..Device::default() });
+        node.observed.device = Some(Device { is_up_to_date: true, bytes: 64, ..Device::default() });
         node
     }
 
@@ -188,4 +189,43 @@ fn consent_does_not_promote_a_partly_resynced_copy() {
     (node.record().nominee, node.record().forced) = (Some(node.id), Some(node.id));
     (node.device().is_up_to_date, node.device().is_inconsistent) = (false, true);
     assert!(matches!(node.step(), Some(Step::Propose(Proposal::Fail { .. }))));
+}
+
+#[test]
+fn only_the_secondary_starts_a_verification() {
+    let [mut primary, mut secondary] = [PRIMARY, SECONDARY].map(Node::new);
+    for node in [&mut primary, &mut secondary] {
+        let integrity = bramble_cluster::Integrity { requested: Some(9), ..Default::default() };
+        node.record().integrity = Some(integrity);
+        node.takes(&Step::DropCache, true);
+        node.observed.now += Duration::from_secs(60);
+    }
+    assert_eq!(primary.step(), None);
+    secondary.takes(&Step::Verify, true);
+    secondary.device().is_verifying = true;
+    assert_eq!(secondary.step(), None);
+    secondary.device().is_verifying = false;
+    secondary.takes(&Step::Propose(Proposal::Compared), true);
+    primary.record().integrity.as_mut().unwrap().is_compared = true;
+    primary.takes(&Step::Report, true);
+}
+
+#[test]
+fn devices_grow_only_while_disconnected_and_before_they_reconnect() {
+    for number in [PRIMARY, SECONDARY] {
+        let mut node = Node::new(number);
+        node.record().size = 128;
+        node.observed.image.as_mut().unwrap().size = 128;
+        (node.replica(PRIMARY).size, node.replica(SECONDARY).size) = (128, 128);
+        node.takes(&Step::Disconnect, true);
+        node.device().link = Link::StandAlone;
+        node.replica(SECONDARY).is_in_sync = false;
+        node.takes(&Step::Resize(128), true);
+        node.device().bytes = 128;
+        if number == SECONDARY {
+            assert_eq!(node.step(), None);
+            node.record().usable_size = 128;
+        }
+        assert!(matches!(node.step(), Some(Step::Connect { .. })));
+    }
 }

@@ -1,13 +1,13 @@
 //! The two nodes of a replicated volume. Volumes that are used together share both.
 
 use bramble_cluster::{
-    Availability, DRAINED_LABEL, NodeId, NodeState, Replica, Replication, ReplicationPhase,
-    Service, Timestamp, Volume,
+    DRAINED_LABEL, NodeId, NodeState, Replica, Replication, ReplicationPhase, Service, Timestamp,
+    Volume,
 };
 
 use crate::{
     draft::Draft,
-    scheduler::filter::meets,
+    scheduler::filter::group_obstacle,
     timing::REBUILD_AFTER,
     view::{Board, View},
     volumes::migration::companions,
@@ -31,12 +31,15 @@ impl<'a> Placement<'a> {
         replication: &'a Replication,
     ) -> Self {
         let group = companions(view.state, volume);
-        let services = group.iter().flat_map(|it| view.state.services_using(it)).collect();
+        let mut services =
+            Vec::from_iter(group.iter().flat_map(|it| view.state.services_using(it)));
+        services.sort_by_key(|service| service.id);
+        services.dedup_by_key(|service| service.id);
         Self { view, volume, replication, group, services }
     }
 
     /// The node that takes over from an unavailable primary. One that is merely down keeps the volume
-    /// if no service could follow, because its tasks may still be running.
+    /// unless the whole group can follow, because its tasks may still be running.
     pub(super) fn successor(&self) -> Option<NodeId> {
         let (state, primary) = (self.view.state, self.volume.node);
         if !self.replication.is_in_sync(primary) && !self.replication.needs_consent {
@@ -44,20 +47,38 @@ impl<'a> Placement<'a> {
             let (node, _) = self.replication.peer_of(primary)?;
             return state.member(node).map(|it| it.id);
         }
-        let node = state.member(state.failover_node(self.volume)?)?;
-        let can_follow = |service: &&Service| {
+        let node = self.view.board(state.failover_node(self.volume)?)?;
+        let is_lost = state.member(primary).is_none();
+        let is_current = |volume: &Volume| self.is_current_on(volume, node.id);
+        // A service that only reads, such as an exporter, does not hold the others back.
+        let writers =
+            Vec::from_iter(self.services.iter().copied().filter(|service| self.is_writer(service)));
+        let is_tied = |service: &&Service| {
             let mut left =
                 self.group.iter().filter(|it| it.replication.is_none() && it.node != node.id);
-            let is_tied =
-                left.any(|it| state.services_using(it).iter().any(|user| user.id == service.id));
-            meets(node, &service.spec.task) && (!is_tied || service.spec.may_leave_volumes())
+            !service.spec.may_leave_volumes()
+                && left.any(|it| state.services_using(it).iter().any(|user| user.id == service.id))
         };
-        let users = state.services_using(self.volume);
-        let is_lost = state.member(primary).is_none();
-        (is_lost || users.is_empty() || users.iter().any(can_follow)).then_some(node.id)
+        let can_follow = self.replicated().all(is_current)
+            && group_obstacle(node, &writers).is_none()
+            && !writers.iter().any(is_tied);
+        (is_lost || can_follow).then_some(node.id)
     }
 
-    /// The node that should be the primary of the whole group; `None` if none suits it.
+    /// Whether the previous primary can take the volume back from an unavailable new one.
+    pub(super) fn can_revert(&self) -> bool {
+        let Replication { fallback, forced, copies, .. } = self.replication;
+        fallback.and_then(|node| self.view.board(node)).is_some_and(|node| {
+            forced.is_none()
+                && node.state == NodeState::Ready
+                && !node.node.has_left
+                && node.node.replication_obstacle().is_none()
+                && copies.get(&node.id).is_some_and(|copy| copy.failure.is_none())
+        })
+    }
+
+    /// The node that should be the primary of the whole group; `None` if none suits it. A split
+    /// group reunites on the first node that has all its data.
     pub(super) fn home(&self) -> Option<NodeId> {
         let requested = self.group.iter().filter_map(|it| it.replication.as_ref()?.move_to).min();
         let primaries = |node: NodeId| self.group.iter().filter(|it| it.node == node).count();
@@ -75,7 +96,10 @@ impl<'a> Placement<'a> {
         let holders =
             self.group.iter().flat_map(|it| it.nodes()).filter_map(|it| self.view.board(it));
         requested.or_else(|| {
-            holders.filter(suits).map(|it| it.id).max_by_key(|it| (primaries(*it), *it))
+            holders
+                .filter(suits)
+                .map(|it| it.id)
+                .max_by_key(|it| (self.can_hand_over(*it), primaries(*it), *it))
         })
     }
 
@@ -83,8 +107,7 @@ impl<'a> Placement<'a> {
     pub(super) fn can_hand_over(&self, node: NodeId) -> bool {
         self.group.iter().all(|volume| {
             volume.replication.as_ref().is_none_or(|it| {
-                it.phase == ReplicationPhase::Active
-                    && (volume.node == node || self.view.state.failover_node(volume) == Some(node))
+                it.phase == ReplicationPhase::Active && self.is_current_on(volume, node)
             })
         })
     }
@@ -97,6 +120,14 @@ impl<'a> Placement<'a> {
         if let Some(failure) = copies.find_map(|copy| copy.failure.as_ref()) {
             return Some(failure.reason.clone());
         }
+        let mut behind = self.replicated().filter(|volume| !self.is_current_on(volume, to));
+        let differing = behind.find_map(|volume| {
+            let replication = volume.replication.as_ref().filter(|it| it.kept().is_none())?;
+            Some(replication.mismatch()?.describe(&volume.copy.name))
+        });
+        if differing.is_some() {
+            return differing;
+        }
         let is_possible = self.view.board(to).is_some_and(|node| self.can_hold(node));
         (!is_possible).then(|| "the destination node became unavailable".to_owned())
     }
@@ -107,7 +138,11 @@ impl<'a> Placement<'a> {
         home: Option<NodeId>,
         draft: &mut Draft<'_>,
     ) -> Option<NodeId> {
-        if !self.replication.is_serving() || self.volume.is_superseded {
+        // After a mismatch, the second copy may be the only good one.
+        let second = self.replication.peer_of(self.volume.node);
+        let is_needed = self.replication.mismatch().is_some()
+            && second.is_some_and(|(node, _)| self.view.state.member(node).is_some());
+        if !self.replication.is_serving() || self.volume.is_superseded || is_needed {
             return None;
         }
         let volumes = self.view.state.volumes();
@@ -128,8 +163,7 @@ impl<'a> Placement<'a> {
                 (!self.can_run(node), !has_companion, copies.count())
             })
         };
-        let current = self.replication.peer_of(self.volume.node);
-        let current = current.and_then(|(node, copy)| Some((self.view.board(node)?, copy)));
+        let current = second.and_then(|(node, copy)| Some((self.view.board(node)?, copy)));
         let Some((node, copy)) = current.filter(|(it, _)| !it.node.has_left) else {
             return best().map(|it| it.id);
         };
@@ -164,8 +198,26 @@ impl<'a> Placement<'a> {
     }
 
     fn can_run(&self, node: &Board<'_>) -> bool {
-        node.node.spec.availability != Availability::Drain
-            && self.services.iter().all(|service| meets(node.node, &service.spec.task))
+        group_obstacle(node, &self.services).is_none()
+    }
+
+    fn replicated(&self) -> impl Iterator<Item = &Volume> {
+        self.group.iter().copied().filter(|volume| volume.replication.is_some())
+    }
+
+    fn is_current_on(&self, volume: &Volume, node: NodeId) -> bool {
+        volume.node == node || self.view.state.failover_node(volume) == Some(node)
+    }
+
+    /// Whether a long-running service writes to one of the group's replicated volumes.
+    fn is_writer(&self, service: &Service) -> bool {
+        let writes = |volume: &Volume| {
+            let users = volume.users.iter().filter(|user| user.service == service.spec.name);
+            let mut written =
+                users.flat_map(|user| service.spec.written_data(service.id, user.slot));
+            written.any(|data| data.name == volume.copy.name)
+        };
+        !service.spec.mode.is_job() && self.replicated().any(writes)
     }
 }
 

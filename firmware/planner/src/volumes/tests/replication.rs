@@ -1,5 +1,7 @@
 //! The leader's planning, with nodes that do at once what the record asks of them.
 
+mod damage;
+
 use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{
@@ -118,8 +120,12 @@ fn node_step(
         (true, _) if peer.id.is_none() => {
             Some(Step::Register { node, copy: image(node.bits()), size })
         }
-        (true, false) => Some(Step::Add(copy)),
+        (true, false) => record.may_resync().then_some(Step::Add(copy)),
         (false, true) => Some(Step::Drop(copy)),
+        (true, true) if record.integrity.as_ref().is_some_and(|it| it.is_compared) => {
+            Some(Step::Verified(None))
+        }
+        (true, true) if record.pending_verification().is_some() => Some(Step::Compared),
         _ => (record.usable_size < size).then_some(Step::Resized(size)),
     }
 }

@@ -9,7 +9,7 @@ use bramble_planner::volumes::mirror::Step;
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{sync::oneshot, time::timeout};
 
-use super::{Outcome, Worker, random};
+use super::{Outcome, Worker, propose, random};
 use crate::{
     disk::DiskError,
     mirror::local::{CopyError, LocalCopy, Record},
@@ -42,11 +42,15 @@ impl Worker {
             Step::Attach => self.spawn(move |it| it.attach(&copy)),
             Step::Connect { peer, discard } => {
                 let link = self.open_tunnel(replication, peer, discard).await?;
-                self.spawn(move |it| Ok(it.replica.connect(&link)?))
+                self.spawn(move |it| it.connect(&link))
             }
             Step::Disconnect => self.spawn(|it| Ok(it.replica.disconnect()?)),
             Step::Resume => self.spawn(|it| Ok(it.replica.resume_alone()?)),
-            Step::Mount { force } => self.spawn(move |it| it.mount(&copy, force)),
+            Step::Mount { force } => {
+                self.is_confirmed = false;
+                let claim = replication.claimed;
+                self.spawn(move |it| it.mount(&copy, claim, force))
+            }
             Step::Release => {
                 self.stop_users().await?;
                 self.spawn(LocalCopy::release)
@@ -61,6 +65,9 @@ impl Worker {
                 true => Ok(()),
                 false => Err(io::Error::other("the volume is frozen").into()),
             }),
+            Step::DropCache => self.spawn(|it| Ok(it.replica.drop_cache()?)),
+            Step::Verify => self.spawn(|it| Ok(it.replica.verify()?)),
+            Step::Report => self.report(replication.epoch),
             Step::Export => {
                 self.lock().await?;
                 self.may_have_export = true;
@@ -70,6 +77,17 @@ impl Worker {
                 })
             }
         })
+    }
+
+    fn report(&self, epoch: u64) -> BoxFuture<'static, Outcome> {
+        let bytes = self.device.map_or(0, |device| device.differing_bytes);
+        let found = self.spawn(move |it| Ok((bytes > 0).then(|| it.mismatch(bytes))));
+        let (node, id, failures) = (self.node.clone(), self.id, self.failures);
+        async move {
+            let step = ReplicationStep::Verified(found.await?);
+            propose(&node, step.at(id, epoch), failures).await
+        }
+        .boxed()
     }
 
     /// Starts blocking work on a new thread.
@@ -154,6 +172,7 @@ impl Worker {
             secret: tunnel.password(),
             discard_local,
             is_wireless: is_wireless(),
+            can_verify: replication.integrity.is_some(),
         })
     }
 }
@@ -183,6 +202,9 @@ pub(super) fn describe(step: &Step) -> String {
         Step::Enlarge(_) => "enlarge the image",
         Step::Resize(_) => "grow the file system",
         Step::Export => "export the files",
+        Step::DropCache => "drop the image's cache",
+        Step::Verify => "start a verification",
+        Step::Report => "report the verification",
     };
     text.to_owned()
 }

@@ -1,9 +1,12 @@
 //! The state machine of a replicated volume. Every step checks its own precondition, and none leaves
 //! an imported volume without a copy that is in sync.
 
+mod integrity;
+
 use crate::{
     ClusterState, CopyId, Handover, NodeId, Replica, ReplicaFailure, Replication,
     ReplicationPhase as Phase, ReplicationStep as Step, Volume, apply::Stamp, limits,
+    volume::replication::options::checked_size,
 };
 
 /// The error is the reason for a rejection.
@@ -34,6 +37,7 @@ pub(super) fn take(
         Step::Drop(copy) => {
             it.check_primary(*copy)?;
             it.leave_primary_alone();
+            it.next.fallback = None;
         }
         Step::Add(copy) => it.add(*copy)?,
         Step::Mounted(copy) => it.mounted(*copy)?,
@@ -57,13 +61,7 @@ pub(super) fn take(
             ensure(it.next.phase == Phase::Exporting, WRONG_PHASE)?;
             return Ok(Volume { replication: None, ..it.volume });
         }
-        Step::Resized(size) => {
-            ensure(
-                (it.next.usable_size..=it.next.size).contains(size),
-                "that size was not requested",
-            )?;
-            it.next.usable_size = *size;
-        }
+        Step::Resized(size) => it.resized(*size)?,
         Step::Convert => it.convert()?,
         Step::Place(node) => it.place(*node)?,
         Step::Nominate(node) => {
@@ -80,7 +78,16 @@ pub(super) fn take(
         Step::CancelMove(reason) => {
             it.next.move_to = None;
             it.volume.migration_error = limits::bounded(reason).to_owned();
+            it.cancel_repair();
         }
+        Step::Verify => it.request_verification()?,
+        Step::Compared => it.compared()?,
+        Step::Differs(found) => it.differs(found)?,
+        Step::Verified(found) => it.verified(found.as_ref())?,
+        Step::Keep(node) => it.keep(*node)?,
+        Step::Discard => it.discard()?,
+        Step::Revert => it.revert()?,
+        Step::Grow(size) => it.grow(*size)?,
     }
     Ok(Volume { replication: Some(it.next), ..it.volume })
 }
@@ -91,6 +98,11 @@ impl Transition<'_> {
         ensure(self.volume.may_claim(node), "the copy is stale, or another was chosen")?;
         if node != self.volume.node && self.next.phase != Phase::Active {
             self.abort("the primary changed during the conversion");
+        }
+        let (next, previous) = (&mut self.next, self.volume.node);
+        if node != previous {
+            let is_reversible = next.integrity.is_some() && next.is_redundant();
+            next.fallback = is_reversible.then_some(previous);
         }
         (self.volume.node, self.volume.hostname) = (node, self.state.hostname(node));
         self.replica(node)?.failure = None;
@@ -109,6 +121,7 @@ impl Transition<'_> {
         let copy = self.replica(node)?;
         ensure(copy.id.is_some() && copy.failure.is_none(), "the second copy is not usable")?;
         (copy.is_in_sync, copy.has_data) = (true, true);
+        self.next.fallback = None;
         Ok(())
     }
 
@@ -119,7 +132,7 @@ impl Transition<'_> {
             self.next.claimed != 0 && self.replica(node)?.failure.is_none(),
             "it needs a new claim",
         )?;
-        self.next.is_mounted = true;
+        (self.next.is_mounted, self.next.fallback) = (true, None);
         self.next.forced.take_if(|forced| *forced == node);
         self.next.move_to.take_if(|to| *to == node);
         Ok(())
@@ -140,6 +153,7 @@ impl Transition<'_> {
             copy.failure = None;
         }
         if !copy.has_data {
+            self.next.fallback.take_if(|previous| *previous == node);
             self.withdraw(node);
         }
         Ok(())
@@ -157,6 +171,8 @@ impl Transition<'_> {
             self.next.is_mounted = false;
         }
         self.withdraw(former);
+        self.next.fallback = None;
+        self.cancel_repair();
         self.next.copies.remove(&former);
         self.next.copies.insert(node, Replica { hostname, ..copy });
         Ok(())
@@ -191,6 +207,22 @@ impl Transition<'_> {
         Ok(())
     }
 
+    fn grow(&mut self, size: u64) -> Checked {
+        let size = checked_size(size).map_err(|_| "that size is invalid")?;
+        ensure(self.next.is_serving() && size > self.next.size, WRONG_PHASE)?;
+        (self.next.size, self.volume.replication_error) = (size, String::new());
+        Ok(())
+    }
+
+    fn resized(&mut self, size: u64) -> Checked {
+        ensure(
+            (self.next.usable_size..=self.next.size).contains(&size),
+            "that size was not requested",
+        )?;
+        self.next.usable_size = size;
+        Ok(())
+    }
+
     fn convert(&mut self) -> Checked {
         ensure(!self.state.is_volume_open(&self.volume), "its tasks have not stopped")?;
         self.next.phase = match self.next.phase {
@@ -201,24 +233,36 @@ impl Transition<'_> {
         Ok(())
     }
 
-    /// The previous copy is given up only while the primary is known to work.
     fn place(&mut self, node: NodeId) -> Checked {
-        let (state, primary) = (self.state, self.volume.node);
-        ensure(
-            self.next.is_serving()
-                && self.next.nominee.is_none()
-                && state.volume_outage(&self.volume).is_none(),
-            WRONG_PHASE,
-        )?;
+        let state = self.state;
         let is_taken = self.next.copies.contains_key(&node)
             || state.volumes.survey.is_retiring(node, self.volume.copy.id);
+        self.retire_second_copy()?;
         ensure(state.member(node).is_some() && !is_taken, "the node cannot take a new copy")?;
-        self.next.copies.retain(|holder, _| *holder == primary);
         self.next.copies.insert(node, state.new_replica(node, self.stamp));
         Ok(())
     }
 
+    /// It is given up only while the primary is known to work.
+    fn retire_second_copy(&mut self) -> Checked {
+        ensure(
+            self.next.is_serving()
+                && self.next.nominee.is_none()
+                && self.state.volume_outage(&self.volume).is_none(),
+            WRONG_PHASE,
+        )?;
+        self.next.copies.retain(|holder, _| *holder == self.volume.node);
+        if let Some(integrity) = &mut self.next.integrity {
+            (integrity.mismatch, integrity.keep) = (None, None);
+        }
+        Ok(())
+    }
+
     fn leave_primary_alone(&mut self) {
+        self.cancel_repair();
+        if let Some(integrity) = &mut self.next.integrity {
+            integrity.is_compared = false;
+        }
         for (node, copy) in &mut self.next.copies {
             copy.is_in_sync = *node == self.volume.node;
         }

@@ -1,0 +1,99 @@
+//! Worn cards and full volumes, under a database with three volumes of unequal size.
+
+use std::{fs::File, os::unix::fs::FileExt, path::Path, time::Instant};
+
+use super::expect_output;
+use crate::{
+    dice::fresh_seed,
+    faulty_card::Disk,
+    replication::{
+        cluster::{Cluster, name},
+        workload::{UPLOADS, VOLUME},
+    },
+};
+
+const SUPERBLOCK_KIB: u32 = 1;
+const PHOTO: &str = "THE-ONLY-PHOTO";
+
+#[test]
+fn a_group_survives_corrupt_hung_and_full_disks() {
+    let mut cluster = Cluster::start(fresh_seed());
+    cluster.deploy_group();
+    // The command's own text must not look like the photo on the card.
+    in_uploads(&cluster, &format!("echo {} | tr a-z A-Z >photo.jpg; sync", PHOTO.to_lowercase()));
+    // Each node hangs once, because one of them is the leader.
+    for fault in [hang, hang, corrupt_primary, fill, fail_takeover] {
+        fault(&mut cluster);
+        cluster.repair();
+        assert_eq!(in_uploads(&cluster, "cat photo.jpg"), PHOTO);
+        cluster.audit();
+        cluster.wait_for_voters();
+    }
+}
+
+/// Waits until all volumes are verified, and returns the primary.
+fn settle(cluster: &Cluster) -> u8 {
+    for volume in [VOLUME, UPLOADS, "app_conf"] {
+        cluster.wait(&format!("{volume} is verified"), || {
+            let status = cluster.status(1, volume);
+            status["State"] == "healthy"
+                && status["IsVerifying"] == false
+                && status["VerifiedAt"].is_string()
+        });
+    }
+    cluster.wait_for_write()
+}
+
+fn in_uploads(cluster: &Cluster, script: &str) -> String {
+    cluster.shell(settle(cluster), &format!("enter_data && cd ../uploads && {script}"))
+}
+
+/// The page cache still has the right bytes, so only a read from the card finds the damage.
+fn corrupt_primary(cluster: &mut Cluster) {
+    let primary = settle(cluster);
+    damage_photo(cluster.boards[&primary].card().path());
+    let report = cluster.try_bramble(&format!("volume verify {UPLOADS}")).unwrap_err();
+    assert!(report.contains("4 KiB of photo.jpg"), "{report}");
+    expect_output(cluster, "why", "volume repair");
+    assert!(cluster.shell(primary, "enter_data && cat ../uploads/photo.jpg").starts_with('?'));
+    let good = name(cluster.other(primary));
+    println!("{}", cluster.bramble(&format!("volume repair {UPLOADS} --keep {good}")));
+}
+
+/// Changes the first byte of the block that starts with the photo.
+fn damage_photo(card: &Path) {
+    let (card, mut block) = (File::options().read(true).write(true).open(card).unwrap(), [0; 4096]);
+    let offset = (0..).step_by(block.len()).find(|offset| {
+        card.read_exact_at(&mut block, *offset).expect("the photo is on the card");
+        block.starts_with(PHOTO.as_bytes())
+    });
+    card.write_all_at(b"?", offset.unwrap()).unwrap();
+}
+
+/// A restore needs room for the old and the new files.
+fn fill(cluster: &mut Cluster) {
+    println!("filling {UPLOADS}");
+    let write = "dd if=/dev/urandom of=large bs=1M count=19 status=none && md5sum large";
+    let checksum = in_uploads(cluster, write);
+    cluster.bramble("stack backup app --to board1/backups:");
+    in_uploads(cluster, "echo changed >>large");
+    assert_eq!(cluster.status(1, UPLOADS)["Size"], 40 << 20);
+    cluster.bramble(&format!("volume restore {UPLOADS} --latest --stop"));
+    assert_eq!(cluster.status(1, UPLOADS)["Size"], 168 << 20);
+    assert_eq!(in_uploads(cluster, "md5sum large"), checksum);
+    cluster.bramble(&format!("volume verify {UPLOADS}"));
+}
+
+fn fail_takeover(cluster: &mut Cluster) {
+    let primary = settle(cluster);
+    cluster.shell(cluster.other(primary), &format!("damage_copy {SUPERBLOCK_KIB}"));
+    cluster.cut_power(primary);
+    expect_output(cluster, &format!("why {VOLUME}"), "is current, and resumes");
+}
+
+fn hang(cluster: &mut Cluster) {
+    let (primary, began) = (settle(cluster), Instant::now());
+    cluster.boards[&primary].set_disk(Disk::Hung);
+    assert!(cluster.continues_on(cluster.other(primary)));
+    println!("a hung card failed over after {:.1?}", began.elapsed());
+}
