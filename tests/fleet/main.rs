@@ -62,6 +62,7 @@ mod postgres;
 mod power;
 mod prefetch;
 mod project;
+mod protection;
 mod registries;
 mod registry;
 mod releases;

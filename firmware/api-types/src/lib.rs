@@ -31,6 +31,7 @@ pub mod operation;
 pub mod os;
 pub mod overview;
 pub mod privileges;
+pub mod protection;
 pub mod rehearsal;
 pub mod replication;
 pub mod service;

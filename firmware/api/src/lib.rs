@@ -52,6 +52,7 @@ mod operations;
 mod os;
 mod overview;
 mod owner;
+mod protection;
 mod rehearsal;
 mod services;
 mod stacks;

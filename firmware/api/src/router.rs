@@ -14,8 +14,8 @@ use bramble_control::Control;
 use crate::{
     absent, access, acme, admission, backups, build, certificate, cluster_backup, containers,
     diagnostics, documents, events, exec, images, ingress, live, logs, metrics, networks, nodes,
-    operations, os, overview, owner, prefix::API_VERSION, rehearsal, routes::Routes, services,
-    stacks, swarm, system, tasks, trace, usage, volumes, why,
+    operations, os, overview, owner, prefix::API_VERSION, protection, rehearsal, routes::Routes,
+    services, stacks, swarm, system, tasks, trace, usage, volumes, why,
 };
 
 /// Every resource that has routes.
@@ -39,6 +39,7 @@ const RESOURCES: &[fn() -> Routes] = &[
     os::routes,
     overview::routes,
     owner::routes,
+    protection::routes,
     rehearsal::routes,
     services::routes,
     stacks::routes,

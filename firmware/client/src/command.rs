@@ -25,6 +25,7 @@ mod operation;
 mod os;
 mod output;
 mod printable;
+mod protection;
 mod ps;
 mod question;
 mod rehearse;
@@ -132,6 +133,9 @@ pub enum Command {
     /// Manage volumes
     #[command(subcommand)]
     Volume(volume::Volume),
+    /// Show what losing a node would cost, and back up all applications
+    #[command(subcommand)]
+    Protection(protection::Protection),
     /// Manage encrypted off-site backups of the whole cluster
     Offsite(offsite::Offsite),
     /// Follow or cancel restores and rollbacks
@@ -204,6 +208,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Ingress(verb) => verb.run(&client).await,
             Command::Volume(verb) => verb.run(&client).await,
             Command::Operation(verb) => verb.run(&client).await,
+            Command::Protection(verb) => verb.run(&client).await,
             Command::Offsite(verb) => verb.run(&client).await,
             Command::Secret(verb) => verb.run(&client, ObjectKind::Secret).await,
             Command::Config(verb) => verb.run(&client, ObjectKind::Config).await,

@@ -13,6 +13,7 @@ mod offsite;
 mod operations;
 mod os_rollout;
 mod prefetch;
+mod protection;
 mod restore;
 mod rollback;
 mod services;
@@ -147,6 +148,7 @@ impl ClusterState {
                 self.set_revision_outcome(name, *version, outcome)
             }
             Command::DeployStack(deployment) => self.deploy_stack(deployment, stamp),
+            Command::Protection(command) => self.apply_protection(command, stamp),
             Command::SetStackOwner { name, owner } => self.set_stack_owner(name, *owner),
             Command::SetStackStopped { name, is_stopped } => {
                 self.set_stack_stopped(name, *is_stopped, stamp)

@@ -369,6 +369,8 @@ pub enum Command {
         /// The outcome.
         outcome: crate::RevisionOutcome,
     },
+    /// Changes protection policies. See [`crate::Feature::Protection`].
+    Protection(crate::ProtectionCommand),
 }
 
 /// A node to admit.

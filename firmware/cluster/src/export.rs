@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     ClusterBackup, ClusterContent, ClusterSpec, ClusterState, Command, DRAINED_LABEL, Entry,
-    Labels, Objects, Service, ServiceMode, Task, Timestamp, Volume, VolumeCommand, VolumeState,
-    snapshot::written_task::WrittenTask,
+    Labels, Objects, Protection, Service, ServiceMode, Task, Timestamp, Volume, VolumeCommand,
+    VolumeState, snapshot::written_task::WrittenTask,
 };
 
 impl ClusterState {
@@ -41,6 +41,7 @@ impl ClusterState {
             stacks,
             ingress_settings,
             acme,
+            protection,
             // Saved beside the content.
             version: _,
             images: _,
@@ -78,6 +79,11 @@ impl ClusterState {
             finished_tasks: self.finished_job_tasks(),
             ingress_settings: ingress_settings.clone(),
             acme: acme.clone(),
+            // Chosen targets and imports concern the old nodes.
+            protection: protection.as_ref().map(|own| {
+                let (default, stacks) = (own.default.clone(), own.stacks.clone());
+                Arc::new(Protection { default, stacks, ..Protection::default() })
+            }),
         }
     }
 
@@ -96,6 +102,7 @@ impl ClusterState {
         } else {
             !copy.is_empty || !users.is_empty()
         };
+        let is_needed = is_needed && volume.awaited_path().is_none();
         let state = VolumeState::Ready;
         (is_needed && !volume.is_new() && !volume.is_superseded).then(|| Volume {
             copy,

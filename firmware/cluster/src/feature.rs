@@ -39,6 +39,8 @@ pub enum Feature {
     Rollbacks,
     /// The verification of replicated volumes, their automatic growth, and reverted takeovers.
     Verification,
+    /// Protection policies, and the conversion of bind mounts.
+    Protection,
 }
 
 /// A member's release lacks a feature.
@@ -64,6 +66,7 @@ impl Feature {
             Self::Verification => {
                 Command::Volume(ReplicationStep::Grow(0).at(VolumeId::from_random(0), 0))
             }
+            Self::Protection => Command::Protection(crate::ProtectionCommand::Redirect),
             Self::Offsite => Command::Offsite(OffsiteCommand::Disable),
             Self::OffsiteVolumes => {
                 let volumes = [Default::default()].into();
@@ -107,6 +110,7 @@ impl fmt::Display for Feature {
             Self::Prefetch => "image prefetching",
             Self::Replication => "replicated volumes",
             Self::Verification => "volume verification",
+            Self::Protection => "protection policies",
             Self::Offsite => "off-site backups",
             Self::OffsiteVolumes => "off-site status for each volume",
             Self::Ingress => "ingress",

@@ -79,6 +79,7 @@ mod own_registry;
 mod owner;
 mod prefetch;
 mod privileges;
+mod protection;
 mod rejection;
 mod replication_queries;
 mod restore;
@@ -162,6 +163,7 @@ pub use prefetch::{
     Prefetch, PrefetchCommand, PrefetchOrder, PrefetchPurpose, PrefetchReport, PrefetchState,
 };
 pub use privileges::TaskPrivileges;
+pub use protection::{BackupPolicy, PathImport, Protection, ProtectionCommand, StackPolicy};
 pub use rejection::{Applied, Kind, Outcome, Rejection};
 pub use restore::{ClusterBackup, ClusterContent, RestoreStep};
 pub use running::Replicas;
@@ -190,12 +192,13 @@ pub use volume::{
     catalog::Volumes,
     command::{MigrationStep, VolumeCommand, VolumeReport},
     mounted::{MountedData, OVERLAP_LABEL},
+    path::{FILE_LABEL, PATH_LABEL, path_labels, path_volume_name},
     replication::{
         Handover, REPLICATION_AVAILABLE, REPLICATION_LABEL, Replica, ReplicaFailure, Replication,
         ReplicationPhase, ReplicationSecret, RetiredCopy,
         command::{ReplicationCommand, ReplicationStep},
         integrity::{Integrity, Mismatch},
-        options::{MAX_REPLICATED_SIZE, plain_options, replicated_size},
+        options::{MAX_REPLICATED_SIZE, managed_size, plain_options, replicated_size},
     },
-    source::{DataSource, has_shared_options, is_network_file_system, path_on_node},
+    source::{DataSource, has_shared_options, is_network_file_system, is_within, path_on_node},
 };

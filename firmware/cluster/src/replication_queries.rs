@@ -1,8 +1,9 @@
 //! Questions about replicated volumes that need the nodes, services and tasks too.
 
 use crate::{
-    ClusterState, Feature, Node, NodeId, NodeState, REPLICATION_AVAILABLE, REPLICATION_LABEL,
-    Rejection, Replication, ReplicationPhase, Slot, Task, Volume, limits,
+    ClusterState, DIRECTORY_LABEL, Feature, Node, NodeId, NodeState, REPLICATION_AVAILABLE,
+    REPLICATION_LABEL, Rejection, Replication, ReplicationPhase, Slot, Task, Volume, is_within,
+    limits,
 };
 
 impl Node {
@@ -46,8 +47,12 @@ impl ClusterState {
                 && !other.is_superseded
                 && (other.replication.is_some() || !self.services_using(other).is_empty())
         };
-        let reason = if volume.copy.is_path() || volume.copy.is_mount || volume.copy.is_shared {
-            "it is a host path or a mount: copy its files into a named volume first"
+        let is_adopted =
+            volume.copy.labels.contains_key(DIRECTORY_LABEL) && self.supports(Feature::Protection);
+        let reason = if volume.copy.is_path() {
+            "it is a host path: use `bramble stack protect`, which copies it into a volume"
+        } else if (volume.copy.is_mount && !is_adopted) || volume.copy.is_shared {
+            "it is a mount: copy its files into a named volume first"
         } else if volume.users.iter().any(|user| matches!(user.slot, Slot::Node(_))) {
             "it belongs to a global service, which keeps a separate volume on each node"
         } else if self.volumes.named(&volume.copy.name).any(is_rival) {
@@ -123,7 +128,12 @@ impl ClusterState {
                 .of_task(task)
                 .any(|(it, _)| it.name == volume.copy.name && it.mount.replicated_size().is_some())
         };
+        let source = volume.replication.as_ref().and_then(|it| it.source.as_ref());
+        let binds = |task: &Task| {
+            source.is_some_and(|root| task.spec.bound_paths().any(|path| is_within(&path, root)))
+        };
         self.tasks_using(volume).any(|task| is_imported || !requests(task))
+            || self.tasks_on(volume.node).any(|task| task.is_alive() && binds(task))
     }
 
     pub(crate) fn replication_outage(

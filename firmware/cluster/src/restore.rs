@@ -60,6 +60,8 @@ pub struct ClusterContent {
     pub(crate) ingress_settings: Option<Arc<IngressSettings>>,
     /// The ACME settings, account and certificates.
     pub(crate) acme: Option<Arc<Acme>>,
+    /// The protection policies.
+    pub(crate) protection: Option<Arc<crate::Protection>>,
 }
 
 /// A step of a restore. Variants are only ever appended.
@@ -116,9 +118,11 @@ impl ClusterContent {
             finished_tasks,
             ingress_settings,
             acme,
+            protection,
         } = self;
         let empty = Self::default;
-        let mut parts = vec![Self { settings, password, accesses, ingress_settings, ..empty() }];
+        let mut parts =
+            vec![Self { settings, password, accesses, ingress_settings, protection, ..empty() }];
         parts.extend(acme.map(|it| Self { acme: Some(it), ..empty() }));
         parts.extend(networks.into_iter().map(|it| Self { networks: vec![it], ..empty() }));
         parts.extend(documents.into_iter().map(|it| Self { documents: vec![it], ..empty() }));

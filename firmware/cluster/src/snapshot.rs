@@ -61,6 +61,7 @@ struct Snapshot {
     ingress_settings: Option<Arc<crate::ingress::IngressSettings>>,
     acme: Option<Arc<crate::acme::Acme>>,
     operations: Arc<Vec<Arc<crate::operation::Operation>>>,
+    protection: Option<Arc<crate::Protection>>,
 }
 
 impl Vocabulary {
@@ -104,6 +105,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         ingress_settings,
         acme,
         operations,
+        protection,
         index: _,
         last_origin: _,
     } = state;
@@ -133,6 +135,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         ingress_settings: ingress_settings.clone(),
         acme: acme.clone(),
         operations: Arc::clone(operations),
+        protection: protection.clone(),
     }
 }
 
@@ -164,6 +167,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         ingress_settings,
         acme,
         operations,
+        protection,
     } = format::decode_whole(bytes)?;
     let mut state = ClusterState {
         version,
@@ -182,6 +186,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         ingress_settings,
         acme,
         operations,
+        protection,
         stacks: stacks.into_iter().map(|stack| (stack.name.clone(), stack)).collect(),
         // These are filled below, together with the index.
         services: Table::default(),

@@ -39,6 +39,7 @@ pub struct ClusterState {
     pub(crate) ingress_settings: Option<Arc<crate::ingress::IngressSettings>>,
     pub(crate) acme: Option<Arc<crate::acme::Acme>>,
     pub(crate) operations: Arc<Vec<Arc<crate::operation::Operation>>>,
+    pub(crate) protection: Option<Arc<crate::Protection>>,
     pub(crate) index: Index,
     /// That of the task that was created last: the next one may share it.
     pub(crate) last_origin: Option<Arc<Origin>>,
@@ -69,6 +70,7 @@ impl PartialEq for ClusterState {
             ingress_settings,
             acme,
             operations,
+            protection,
             index: _,
             last_origin: _,
         } = self;
@@ -92,6 +94,7 @@ impl PartialEq for ClusterState {
             && *ingress_settings == other.ingress_settings
             && *acme == other.acme
             && *operations == other.operations
+            && *protection == other.protection
     }
 }
 

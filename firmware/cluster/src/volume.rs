@@ -10,6 +10,7 @@
 pub(crate) mod catalog;
 pub(crate) mod command;
 pub(crate) mod mounted;
+pub(crate) mod path;
 pub(crate) mod replication;
 pub(crate) mod source;
 
@@ -131,6 +132,8 @@ pub struct VolumeSurvey {
     pub names: BTreeSet<String>,
     /// The images of replicated volumes that nodes must delete and then report as deleted.
     pub retired: BTreeSet<RetiredCopy>,
+    /// The volume names and paths that a policy calls caches. No slot is bound to them.
+    pub caches: BTreeSet<String>,
 }
 
 impl Volume {

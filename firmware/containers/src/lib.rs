@@ -103,7 +103,7 @@ pub use status::{ContainerExit, ContainerState, ContainerStatus, ExecId, KeeperE
 pub use terminal_size::TerminalSize;
 pub use usage::{Counters, Traffic, Usage};
 pub use volume_probe::probe_volume;
-pub use volume_store::{CreateVolumeError, Volume, VolumeStore, directory_size};
+pub use volume_store::{CreateVolumeError, Volume, VolumeStore, directory_size, footprint};
 pub use volumes::replacement::{LINEAGE_ATTRIBUTE, Replacement};
 pub use volumes::replicated::{Backing, ReplicatedDirectory, dump_marker};
 pub use volumes::{

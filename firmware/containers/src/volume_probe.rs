@@ -2,7 +2,9 @@
 
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path, time::UNIX_EPOCH};
 
-use bramble_cluster::{NodeId, VolumeCopy, VolumeId, has_shared_options, limits, path_on_node};
+use bramble_cluster::{
+    FILE_LABEL, NodeId, VolumeCopy, VolumeId, has_shared_options, limits, path_on_node,
+};
 use bramble_durable::if_exists;
 
 use crate::{
@@ -72,7 +74,9 @@ fn probe_path(layout: &Layout, path: &Path, copy: VolumeCopy) -> io::Result<Volu
     // FAT has no inodes on disk: the kernel numbers them again at each mount.
     let is_fat = matches!(mounts.file_system(&path), Some("vfat" | "exfat" | "msdos"));
     let inode = if is_fat { 0 } else { stat.ino() };
-    let labels = volumes::replacement::labels_of(&path);
+    let mut labels = volumes::replacement::labels_of(&path);
+    let file = path.file_name().filter(|_| stat.is_file());
+    labels.extend(file.map(|name| (FILE_LABEL.to_owned(), name.to_string_lossy().into_owned())));
     Ok(VolumeCopy { labels, is_empty, fingerprint: born ^ inode, ..copy })
 }
 

@@ -286,6 +286,24 @@ pub fn directory_size(directory: &Path) -> u64 {
     size(directory.to_owned(), || true).unwrap_or(0)
 }
 
+/// The space that a copy of a file or tree needs on a replicated volume, which has an inode for every
+/// 16 KiB. Holes do not count. If `has_time` turns false, this is the space found so far.
+pub fn footprint(path: &Path, has_time: impl Fn() -> bool) -> u64 {
+    let (mut pending, mut seen) = (Vec::from_iter(path.canonicalize()), BTreeSet::new());
+    let (mut bytes, mut inodes) = (0, 0);
+    while let Some(path) = pending.pop().filter(|_| has_time()) {
+        let Ok(stat) = path.symlink_metadata() else { continue };
+        if stat.is_dir() {
+            pending.extend(fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path()));
+        }
+        if stat.nlink() == 1 || seen.insert((stat.dev(), stat.ino())) {
+            bytes += (stat.blocks() * 512).next_multiple_of(4_096);
+            inodes += 1;
+        }
+    }
+    bytes.max(inodes << 14)
+}
+
 /// The total size of a directory's files, counting hard links once; `None` on timeout.
 fn size(folder: PathBuf, has_time: impl Fn() -> bool) -> Option<u64> {
     let (mut folders, mut seen, mut bytes) = (vec![folder], BTreeSet::new(), 0);

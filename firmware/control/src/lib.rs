@@ -48,6 +48,7 @@ pub mod os_rollout;
 pub mod password;
 pub mod peer;
 pub mod pool;
+pub mod protection;
 pub mod random;
 pub mod rehearsal;
 pub mod service_cache;

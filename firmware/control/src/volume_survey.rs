@@ -4,12 +4,12 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     fs,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
-use bramble_cluster::{Labels, NodeId, NodeState};
+use bramble_cluster::{Labels, NodeId, NodeState, has_shared_options};
 use bramble_compose::deploy::inode_identity;
-use bramble_containers::{Layout, host_path};
+use bramble_containers::{Layout, footprint, host_path};
 use futures_util::future::join_all;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,8 @@ use crate::{
 /// Only nodes use this route. The response holds driver options, which can contain passwords.
 pub const ROUTE: &str = "/bramble/volume-survey";
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a node counts files. A larger tree is reported as smaller than it is.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(7);
 /// How many directories a node searches for suffixes, shallowest first.
 const SEARCHED_DIRECTORIES: usize = 2_000;
 /// How many skipped files of a volume are named.
@@ -35,6 +37,8 @@ pub struct Query {
     pub paths: BTreeSet<PathBuf>,
     /// Endings of directories that the node created for bind mounts.
     pub suffixes: BTreeSet<PathBuf>,
+    /// The volume names and bind sources to measure.
+    pub measured: BTreeSet<String>,
 }
 
 /// One node's response.
@@ -43,6 +47,10 @@ pub struct Query {
 pub struct Report {
     pub volumes: Vec<FoundVolume>,
     pub paths: Vec<FoundPath>,
+    /// The space that each measured name needs, if it exists, and whether it is a single file.
+    pub sizes: BTreeMap<String, (u64, bool)>,
+    /// The free bytes on the data disk.
+    pub free: u64,
     /// Whether the node runs a release without this route.
     #[serde(skip)]
     pub is_outdated: bool,
@@ -132,19 +140,48 @@ async fn survey_node(
 /// Surveys this node.
 pub async fn report(control: &Control, query: Query) -> Report {
     let (keeper, mut volumes) = (control.engine.keeper(), Vec::new());
+    let mut measured = BTreeMap::new();
     for volume in control.engine.volumes().list().await {
         let (skipped, leftovers) = keeper.undelivered_files(&volume.name).await;
         let (skipped, leftovers) = (summary(&skipped), summary(&leftovers));
         let (name, labels, options, path) =
             (volume.name, volume.labels, volume.options, volume.path);
+        if query.measured.contains(&name) && !has_shared_options(&options) {
+            let adopted = options.get("device").map(PathBuf::from);
+            measured.insert(name.clone(), adopted.unwrap_or_else(|| path.clone()));
+        }
         // The directory of a disk or share is empty while it is not mounted.
         let is_empty = options.is_empty()
             && bramble_threads::blocking(move || is_empty_directory(&path)).await;
         volumes.push(FoundVolume { name, labels, options, skipped, leftovers, is_empty });
     }
     let layout = keeper.layout().clone();
-    let paths = bramble_threads::blocking(move || find(&layout, query)).await;
-    Report { volumes, paths, is_outdated: false }
+    let free = control.images.free_bytes().unwrap_or_default();
+    bramble_threads::blocking(move || {
+        let binds = query.measured.iter().filter(|name| name.starts_with('/'));
+        measured.extend(
+            binds.filter_map(|name| Some((name.clone(), host_path(&layout, name.as_ref())?))),
+        );
+        Report {
+            volumes,
+            sizes: measure(measured),
+            paths: find(&layout, query),
+            free,
+            is_outdated: false,
+        }
+    })
+    .await
+}
+
+fn measure(locations: BTreeMap<String, PathBuf>) -> BTreeMap<String, (u64, bool)> {
+    let share = MEASURE_TIMEOUT / u32::try_from(locations.len()).unwrap_or(u32::MAX).max(1);
+    let mut deadline = Instant::now();
+    let sizes = locations.into_iter().filter_map(|(name, path)| {
+        deadline += share;
+        let bytes = footprint(&path, || Instant::now() < deadline);
+        (path.is_dir() || path.is_file()).then(|| (name, (bytes, path.is_file())))
+    });
+    sizes.collect()
 }
 
 fn summary(paths: &[PathBuf]) -> String {
@@ -155,7 +192,7 @@ fn summary(paths: &[PathBuf]) -> String {
     }
 }
 
-fn find(layout: &Layout, Query { mut paths, suffixes }: Query) -> Vec<FoundPath> {
+fn find(layout: &Layout, Query { mut paths, suffixes, .. }: Query) -> Vec<FoundPath> {
     let mut pending = VecDeque::from_iter((!suffixes.is_empty()).then(PathBuf::new));
     for _ in 0..SEARCHED_DIRECTORIES {
         let Some(directory) = pending.pop_front() else { break };

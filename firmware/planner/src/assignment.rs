@@ -144,10 +144,14 @@ fn volumes(state: &ClusterState, task: &Task) -> Option<Vec<VolumeCopy>> {
     if !state.volumes().is_tracked() {
         return Some(Vec::new());
     }
+    if state.abandoned_path(&task.spec).is_some() {
+        return None;
+    }
     let copies = state.volumes().of_task(task).map(|(source, volume)| {
         let volume = volume.filter(|it| it.is_usable() && Some(it.node) == task.node)?;
         let is_converting = volume.replication.is_none()
             && (source.mount.replicated_size().is_some()
+                || state.awaits_replication(volume)
                 || state.volumes().survey().is_retiring(volume.node, volume.copy.id));
         (!is_converting).then(|| volume.copy.clone())
     });

@@ -17,7 +17,7 @@ use crate::{
     history, liveness, membership,
     orchestrator::{self, rebalance},
     plan::Plan,
-    revision,
+    protection, revision,
     scheduler::{self, dependency},
     sidecars::Sidecars,
     tally::Tally,
@@ -81,6 +81,7 @@ impl Planner {
         let mut view = View::with(state, heard, &self.verdicts, now, tasks);
         allocator::allocate(&mut view, &mut draft);
         volumes::reconcile(&view, &mut draft);
+        protection::reconcile(state, &mut draft);
         orchestrator::orchestrate(&view, &sidecars, &mut draft);
         rebalance::improve(&view, &self.grouped, &mut self.agenda.balanced, &mut draft);
         scheduler::schedule(&mut view, &sidecars, &mut draft);
@@ -114,6 +115,7 @@ impl Planner {
             || heard.leading_since != self.leading_since
             || state.cluster() != self.state.cluster()
             || state.networks() != self.state.networks()
+            || state.protection() != self.state.protection()
         {
             *self = Self { leading_since: heard.leading_since, ..Self::default() };
         }

@@ -56,6 +56,7 @@ pub mod node;
 pub mod operation;
 pub mod os_update;
 pub mod prefetch;
+pub mod protection;
 pub mod references;
 pub mod rehearsal;
 pub mod restart;

@@ -27,7 +27,12 @@ pub struct References {
 /// Everything that is in use, or that a rollback, a backup or a running operation needs.
 pub fn references(state: &ClusterState) -> References {
     let mut found = References::of_activities(state);
-    state.services().values().for_each(|service| found.add_service(service));
+    for service in state.services().values() {
+        found.add_service(service);
+        found.add_backup_target(&state.backup_labels(service));
+    }
+    // Revisions name such a volume only by its path.
+    found.volumes.extend(state.volumes().standing_for_paths().map(|(_, it)| it.copy.name.clone()));
     state.stacks().values().for_each(|stack| found.add_stack(stack));
     for volume in state.volumes().all().values() {
         found.add_backup_target(&volume.copy.labels);

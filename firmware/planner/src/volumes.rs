@@ -46,14 +46,15 @@ pub(crate) fn must_stop(view: &View<'_>, task: &Task) -> bool {
     if !volumes.is_tracked() || !task.is_alive() {
         return false;
     }
-    let is_misplaced = volumes.of_task(task).any(|(source, volume)| {
-        volume.is_none_or(|it| {
-            Some(it.node) != task.node
-                || it.state == VolumeState::Missing
-                || it.migration.is_some()
-                || replication::requests::blockage(view.state, &source, it).is_some()
-        })
-    });
+    let is_misplaced = view.state.abandoned_path(&task.spec).is_some()
+        || volumes.of_task(task).any(|(source, volume)| {
+            volume.is_none_or(|it| {
+                Some(it.node) != task.node
+                    || it.state == VolumeState::Missing
+                    || it.migration.is_some()
+                    || replication::requests::blockage(view.state, &source, it).is_some()
+            })
+        });
     // A task on a node that is down is either lost or waits for that node.
     is_misplaced && view.board_of(task).is_some_and(|board| board.state != NodeState::Down)
 }

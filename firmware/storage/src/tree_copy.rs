@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-use bramble_containers::directory_size;
+use bramble_containers::{directory_size, footprint};
 use bramble_images::{Files, FilesError, Unpacking};
 
 const DATA: &str = "data";
@@ -38,8 +38,11 @@ pub(crate) fn copy_entry(source: &Path, name: &str, to: &Path) -> io::Result<()>
     };
     // Checked first, because Raft's log shares the disk that an export would fill.
     let free = space.f_bavail.saturating_mul(space.f_frsize);
-    if bytes > free {
-        let (needed, free) = (bytes.div_ceil(1 << 20), free >> 20);
+    // Holes take no space.
+    let needed =
+        if bytes > free { bytes.min(footprint(&source.join(name), || true)) } else { bytes };
+    if needed > free {
+        let (needed, free) = (needed.div_ceil(1 << 20), free >> 20);
         let text = format!(
             "the files do not fit: they need {needed} MiB, and there is space for {free} MiB"
         );

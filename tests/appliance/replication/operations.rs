@@ -1,6 +1,7 @@
 //! What an administrator does with replicated volumes, while the database writes.
 
 mod damage;
+mod protection;
 
 use std::{fs, thread, time::Duration};
 

@@ -202,7 +202,7 @@ impl Site {
             Step::Verify => {
                 assert!(!it.device?.is_primary, "a primary can deadlock in a verification")
             }
-            Step::Propose(_) | Step::DropCache | Step::Report => {}
+            Step::Propose(_) | Step::Measure | Step::DropCache | Step::Report => {}
         }
         Some(())
     }

@@ -5,6 +5,7 @@ mod build;
 mod export;
 mod files;
 mod preview;
+mod protect;
 mod remote;
 mod restore;
 mod sources;
@@ -86,6 +87,12 @@ pub enum Stack {
     Backups(backup::Backups),
     /// Restore a stack with its data, definition and images from a backup
     Restore(Box<restore::Restore>),
+    /// Replicate all data of a stack and schedule its backups, after showing a plan
+    Protect(Box<protect::Protect>),
+    /// End the protection of a stack, and convert its volumes back to plain ones
+    Unprotect(protect::Named),
+    /// Hand a stack over to the node with its second copies, which restarts its services
+    TestFailover(protect::Named),
     /// Commands for stored stacks.
     #[command(flatten)]
     Stored(stored::Stored),
@@ -155,6 +162,9 @@ impl Stack {
             Self::Backup(backup) => backup.run(client).await,
             Self::Backups(backups) => backups.run(client).await,
             Self::Restore(restore) => restore.run(client).await,
+            Self::Protect(protect) => protect.run(client).await,
+            Self::Unprotect(stack) => stack.unprotect(client).await,
+            Self::TestFailover(stack) => stack.test_failover(client).await,
             Self::Stored(command) => command.run(client).await,
             Self::Ps { name, format } => {
                 ps::list(client, vec![format!("label={STACK_LABEL}={name}")], &format).await

@@ -141,6 +141,7 @@ impl ClusterState {
             finished_tasks,
             ingress_settings,
             acme,
+            protection,
         } = part;
         if let Some(settings) = settings {
             let own = &self.cluster().ok_or_else(no_cluster)?.spec;
@@ -151,6 +152,7 @@ impl ClusterState {
         }
         self.ingress_settings = ingress_settings.or_else(|| self.ingress_settings.take());
         self.acme = acme.or_else(|| self.acme.take());
+        self.protection = protection.or_else(|| self.protection.take());
         // The password and credentials of the person who restores must keep working.
         self.owner_password = self.owner_password.take().or(password);
         for access in accesses {

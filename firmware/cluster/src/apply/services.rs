@@ -189,7 +189,7 @@ fn check_same_kind(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), Rejection
     }
 }
 
-fn roll_out(state: UpdateState, message: &str, stamp: Stamp) -> UpdateStatus {
+pub(super) fn roll_out(state: UpdateState, message: &str, stamp: Stamp) -> UpdateStatus {
     UpdateStatus {
         state,
         started_at: stamp.at,

@@ -25,6 +25,8 @@ pub struct Volumes {
     /// The volumes that are new or migrating.
     unsettled: OrdSet<VolumeId>,
     replicated: OrdSet<VolumeId>,
+    /// The volumes that stand for a path.
+    standing: OrdSet<VolumeId>,
 }
 
 /// The volumes of one name.
@@ -122,6 +124,12 @@ impl Volumes {
         volumes.filter_map(|volume| Some((volume, volume.replication.as_ref()?)))
     }
 
+    /// The volumes that stand for a path, each after that path.
+    pub fn standing_for_paths(&self) -> impl Iterator<Item = (&str, &Volume)> {
+        let volumes = self.standing.iter().filter_map(|id| self.get(*id));
+        volumes.filter_map(|volume| Some((volume.path()?, volume)))
+    }
+
     /// The replicated volume that a name means on every node.
     pub fn replicated_named(&self, name: &str) -> Option<&Volume> {
         self.replicated().map(|(it, _)| it).find(|it| it.copy.name == name && !it.is_superseded)
@@ -160,6 +168,7 @@ impl Volumes {
         let mounts = spec.container.mounts.iter();
         let sources = mounts.filter_map(|mount| mount.data_source(service, slot));
         sources
+            .filter(|it| !self.survey.caches.contains(&it.name))
             .filter(|it| {
                 !it.mount.is_read_only_bind()
                     || self.survey.names.iter().any(|name| it.overlaps(name))
@@ -237,6 +246,9 @@ impl Volumes {
         if volume.replication.is_some() {
             self.replicated.insert(id);
         }
+        if volume.path().is_some() {
+            self.standing.insert(id);
+        }
         self.objects.insert(id, Arc::new(volume));
     }
 
@@ -246,6 +258,7 @@ impl Volumes {
         self.by_node.remove(&(volume.node, id));
         self.unsettled.remove(&id);
         self.replicated.remove(&id);
+        self.standing.remove(&id);
         let Some(index) = self.names.get_mut(&volume.copy.name) else { return };
         index.copies.remove(&(volume.node, id));
         for user in &volume.users {

@@ -60,6 +60,12 @@ pub struct Replication {
     pub integrity: Option<Integrity>,
     /// The previous primary, while its copy is current because the new one has served no write.
     pub fallback: Option<NodeId>,
+    /// Whether a policy converted it.
+    pub is_managed: bool,
+    /// Whether its node has yet to choose a size that suits the files.
+    pub needs_size: bool,
+    /// The bind source that its import copies, in place of the volume's own files.
+    pub source: Option<String>,
 }
 
 /// The progress of a conversion. Tasks run only in [`Self::Active`].

@@ -112,6 +112,10 @@ impl Mount {
         self.is_read_only && matches!(self.kind, MountKind::Bind { .. })
     }
 
+    pub(crate) fn holds_data(&self) -> bool {
+        self.data_name().is_some()
+    }
+
     /// The volume name or path, with its templates, if the mount can hold node-local data.
     fn data_name(&self) -> Option<String> {
         match &self.kind {
@@ -171,7 +175,8 @@ pub(super) fn normalize(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-pub(super) fn is_within(path: &str, tree: &str) -> bool {
+/// Whether `path` is `tree` or lies below it.
+pub fn is_within(path: &str, tree: &str) -> bool {
     path.strip_prefix(tree).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 

@@ -26,6 +26,7 @@ fn catalog() -> Volumes {
         version: Version(7),
         names: ["v1".into()].into(),
         retired: [].into(),
+        caches: [].into(),
     });
     catalog.surveyed_at = at(8);
     catalog.answers.insert(node_id(1), Version(7));

@@ -105,6 +105,21 @@ impl ReplicatedDirectory {
         if_exists(fs::remove_file(marker)).map(|_| true)
     }
 
+    /// The directory with a plain volume's files: its own, or the one that it has adopted.
+    pub fn plain_files(&self, name: &str) -> io::Result<PathBuf> {
+        let home = self.home(name)?;
+        let options = About::options(&home)?;
+        let is_bind =
+            options.get("o").is_some_and(|flags| flags.split(',').any(|flag| flag == "bind"));
+        match options.get("device") {
+            None => Ok(home.join(DATA)),
+            Some(directory) if is_bind => Ok(directory.into()),
+            Some(_) => {
+                Err(io::Error::other("it is a disk: copy its files into a named volume first"))
+            }
+        }
+    }
+
     /// Copies the plain files into the mounted, empty image, and flushes it. `copy` copies the
     /// subdirectory `data` of its first argument into that of its second.
     pub fn import(
@@ -149,6 +164,11 @@ impl ReplicatedDirectory {
             // A long link has a block of its own.
             syncfs(File::open(staging)?)?;
             let _lock = lock(&home)?;
+            // First, or an adopted directory could be mounted over the image's files.
+            let mut about = About { options: Labels::new(), ..About::read(&home) };
+            // An import adds a label.
+            about.labels.extend(volume.labels.clone());
+            about.write(&home)?;
             exchange(&staging.join(DATA), &home.join(DATA))?;
             identity(volume).write(&home)
         })

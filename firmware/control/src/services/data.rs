@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use bramble_cluster::{
     ClusterState, DIRECTORY_LABEL, Labels, Mount, MountKind, RESTORED_FROM_LABEL, SUBPATH_LABEL,
-    ServiceMode, ServiceSpec, TaskSpec, has_shared_options,
+    ServiceMode, ServiceSpec, TaskSpec, has_shared_options, is_within,
 };
 use bramble_compose::stack::STACK_LABEL;
 use bramble_planner::volumes::{handover, options::unapplied};
@@ -270,6 +270,18 @@ pub fn copy_warning(state: &ClusterState, spec: &ServiceSpec) -> Option<String> 
         let names = names.join(", ");
         format!("the service gets one copy per node of {names}: the copies are not synchronized")
     })
+}
+
+/// Warns about bind mounts that contain a path whose current files are in a volume.
+pub(super) fn hidden_paths(state: &ClusterState, spec: &ServiceSpec) -> Vec<String> {
+    let warnings = state.volumes().standing_for_paths().filter_map(|(path, volume)| {
+        let parent = spec.task.bound_paths().find(|parent| is_within(path, parent))?;
+        Some(format!(
+            "{parent} has an outdated {path}, whose files are now in volume {}: mount {path} as well",
+            volume.copy.name
+        ))
+    });
+    warnings.collect()
 }
 
 /// Whether a mount keeps data on its node.

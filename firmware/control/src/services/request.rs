@@ -33,7 +33,7 @@ pub(crate) fn translate(
     request: Submitted<json::ServiceSpec>,
     previous: Option<&ServiceSpec>,
 ) -> Result<(ServiceSpec, Vec<String>), ControlError> {
-    let spec = request.value.clone().into_cluster(previous)?;
+    let mut spec = request.value.clone().into_cluster(previous)?;
     let mut warnings = Vec::new();
     for path in request.leftovers(&json::ServiceSpec::from_cluster(&spec)) {
         // The first is moved to `TaskTemplate.Networks`; the others were checked to match the default.
@@ -54,6 +54,8 @@ pub(crate) fn translate(
         }
         warnings.push(format!("Bramble does not support {path}: it is ignored"));
     }
+    state.redirect_mounts(&mut spec.task);
+    warnings.extend(data::hidden_paths(state, &spec));
     warnings.extend(port_warnings(&spec));
     warnings.extend(log_warning(&spec));
     warnings.extend(bramble_api_types::service_label_warnings(&spec));

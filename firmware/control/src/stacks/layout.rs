@@ -138,6 +138,7 @@ fn decide(facts: &Facts) -> Result<Layout, Refusal> {
     for index in inheritance::order(facts)? {
         inheritance::inherit(facts, &mut services, index)?;
         let (spec, declared) = (&mut services[index], &facts.image_volumes[index]);
+        state.redirect_mounts(&mut spec.task);
         let assigned = anonymous::assign(facts, spec, declared.as_ref());
         let mut warnings = assigned.map_err(|reason| (spec.name.clone(), reason))?;
         let previous = facts.previous(spec);

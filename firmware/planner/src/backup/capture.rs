@@ -201,14 +201,16 @@ pub(super) fn is_covered(
     !is_input && !is_excluded(state, service, slot, source) && !is_own_target(service, source)
 }
 
-/// Whether a service's label leaves a mount out. Excluding a database's files keeps its dump.
+/// Whether a label or a policy leaves a mount out. Excluding a database's files keeps its dump.
 pub(super) fn is_excluded(
     state: &ClusterState,
     service: &Service,
     slot: Slot,
     source: &DataSource<'_>,
 ) -> bool {
-    is_listed(service, BACKUP_EXCLUDE_LABEL, source)
+    let policy = state.policy_of(&service.spec);
+    (is_listed(service, BACKUP_EXCLUDE_LABEL, source)
+        || policy.is_some_and(|policy| policy.excluded.contains(&source.name)))
         && (method(&service.spec.labels, true) == Method::Files
             || !dumped_names(state, service, slot).contains(&source.name))
 }

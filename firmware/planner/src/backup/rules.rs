@@ -1,6 +1,9 @@
 //! Which volumes the backup labels of services apply to.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use bramble_cluster::{
     BACKUP_COMMAND_LABEL, BACKUP_LABEL, BACKUP_RESTORE_LABEL, BACKUP_TARGET_LABEL,
@@ -82,8 +85,9 @@ pub fn effective_labels(rules: &ServiceRules, name: &str, own: &Labels) -> Label
 
 /// The targets that a stack's services and volumes name.
 pub fn stack_targets(state: &ClusterState, stack: &str) -> BTreeSet<String> {
-    let services = state.services_of(stack).map(|service| &service.spec.labels);
-    let volumes = stack_group(state, stack).volumes.into_iter().map(|volume| &volume.copy.labels);
+    let services = state.services_of(stack).map(|service| state.backup_labels(service));
+    let volumes = stack_group(state, stack).volumes.into_iter();
+    let volumes = volumes.map(|volume| Cow::Borrowed(&volume.copy.labels));
     services.chain(volumes).filter_map(|labels| labels.get(BACKUP_TARGET_LABEL).cloned()).collect()
 }
 
@@ -95,8 +99,8 @@ pub fn stack_keep(state: &ClusterState, group: &Group<'_>, target: &BackupTarget
 
 /// Every backup target that a service or a volume names, including those of lost volumes.
 pub fn targets(state: &ClusterState) -> BTreeSet<String> {
-    let services = state.services().values().map(|service| &service.spec.labels);
-    let volumes = state.volumes().all().values().map(|volume| &volume.copy.labels);
+    let services = state.services().values().map(|service| state.backup_labels(service));
+    let volumes = state.volumes().all().values().map(|volume| Cow::Borrowed(&volume.copy.labels));
     services.chain(volumes).filter_map(|labels| labels.get(BACKUP_TARGET_LABEL).cloned()).collect()
 }
 
@@ -119,7 +123,7 @@ fn rules_of(
 pub(super) fn inherited_labels(state: &ClusterState, node: NodeId) -> ServiceRules {
     let mut offers = BTreeMap::<String, BTreeMap<_, Labels>>::new();
     for service in state.services().values() {
-        let all = &service.spec.labels;
+        let all = &*state.backup_labels(service);
         if !all.keys().any(|key| key.starts_with(BACKUP_LABEL)) {
             continue;
         }

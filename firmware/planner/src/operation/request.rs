@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, path::Path};
 
 use bramble_cluster::{
-    ClusterState, Labels, NodeId, RESTORED_FROM_LABEL, VolumeId,
+    ClusterState, FILE_LABEL, Labels, NodeId, RESTORED_FROM_LABEL, VolumeId,
     operation::{Operation, Restore, RestorePart, RestoreSource, Work},
 };
 
@@ -66,6 +66,7 @@ impl<'a> RestorePlanner<'a> {
         wanted: &[WantedVolume],
         mut work: Restore,
     ) -> Result<Operation, String> {
+        let wanted = self.redirect(wanted)?;
         let parts = wanted.iter().map(|volume| self.resolve(volume, work.may_stop));
         let mut parts = parts.collect::<Result<Vec<_>, _>>()?;
         dump::assign_loaders(self.state, &mut parts)?;
@@ -113,6 +114,37 @@ impl<'a> RestorePlanner<'a> {
     pub fn check(&self, wanted: &WantedVolume, may_stop: bool) -> Result<(), String> {
         let part = self.resolve(wanted, may_stop)?;
         if part.source.is_dump() { dump::loader(self.state, &part).map(drop) } else { Ok(()) }
+    }
+
+    /// Sends the backups of bind mounts to the volumes that now stand for their paths.
+    fn redirect(&self, wanted: &[WantedVolume]) -> Result<Vec<WantedVolume>, String> {
+        let mut redirected = Vec::new();
+        for one in wanted {
+            let path = &one.name;
+            if self.state.running_import(path).is_some() {
+                return Err(format!("{path} is being converted: try again"));
+            }
+            let Some((volume, root)) =
+                self.state.volume_for_path(path).and_then(|volume| Some((volume, volume.path()?)))
+            else {
+                redirected.push(one.clone());
+                continue;
+            };
+            let name = volume.copy.name.clone();
+            if root == path && !volume.copy.labels.contains_key(FILE_LABEL) {
+                redirected.push(WantedVolume {
+                    name,
+                    destination: Destination::Current,
+                    ..one.clone()
+                });
+            } else if root == path || wanted.iter().all(|other| other.name != root) {
+                return Err(format!(
+                    "{path} is now in volume {name}: restore this backup under another name, and copy \
+                     the files with `bramble volume cp`; nothing was changed"
+                ));
+            }
+        }
+        Ok(redirected)
     }
 
     fn resolve(&self, wanted: &WantedVolume, may_stop: bool) -> Result<RestorePart, String> {

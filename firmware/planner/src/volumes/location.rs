@@ -50,6 +50,9 @@ pub(crate) struct Locator<'a> {
 
 impl<'a> Locator<'a> {
     pub(crate) fn locate(&self, now: Timestamp) -> Result<Location, Wait> {
+        if let Some(path) = self.state.abandoned_path(self.spec) {
+            return Err(Wait::Blocked(format!("waits for {path}, which is being converted")));
+        }
         let sources = self.volumes.sources(self.service, self.spec, self.slot);
         let Some(first) = sources.first() else { return Ok(Location::default()) };
         if !self.volumes.is_tracked() {
@@ -93,7 +96,7 @@ impl<'a> Locator<'a> {
     }
 
     fn nodes_apart_from_backups(&self) -> Option<BTreeSet<NodeId>> {
-        let target = labelled_target(&self.service.spec.labels)?;
+        let target = labelled_target(&self.state.backup_labels(self.service))?;
         let apart = self.state.task_nodes().filter(|node| !is_beside(self.state, node, &target));
         Some(apart.map(|node| node.id).collect())
     }

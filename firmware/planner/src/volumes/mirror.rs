@@ -94,6 +94,8 @@ pub enum Step {
     Propose(ReplicationStep),
     /// Create an image with the files of the plain directory, and leave it detached.
     Import,
+    /// Measure the files to import, and propose `Fit`.
+    Measure,
     /// Create a blank image.
     Create,
     /// Attach the image as a stand-alone secondary.
@@ -181,6 +183,7 @@ impl Situation<'_> {
         }
         let secret = self.observed.secret;
         self.abort().or(Some(match self.observed.image {
+            _ if self.replication.needs_size => Step::Measure,
             Some(image) => Step::Propose(ReplicationStep::Imported { copy: image.id, secret }),
             None => Step::Import,
         }))

@@ -72,7 +72,7 @@ impl Site {
                     .map(|copy| LocalCopy { copy, is_untouched: false });
                 for step in plan_storage(node, &map, &Vec::from_iter(disk)) {
                     let StorageStep::Create { copy, .. } = step else { panic!("{step:?}") };
-                    self.put(node.bits(), &copy.name);
+                    self.put(node.bits(), &copy.name).labels = copy.labels.clone();
                 }
                 let (seen, copies) = (map.generation.version, self.copies(node));
                 let report = VolumeReport { node, seen, copies, failures: [].into() };

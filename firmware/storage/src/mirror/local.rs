@@ -2,13 +2,18 @@
 //!
 //! The record is written after the image and removed after it, so an image without one is unfinished.
 
-use std::{fs, io, path::PathBuf};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
 
-use bramble_cluster::{CopyId, Mismatch, Version, VolumeCopy, VolumeId, chain};
-use bramble_containers::{Layout, ReplicatedDirectory};
+use bramble_cluster::{CopyId, FILE_LABEL, Mismatch, Version, VolumeCopy, VolumeId, chain};
+use bramble_containers::{Layout, ReplicatedDirectory, host_path};
 use bramble_drbd::{Content, DriverError, Link, Replica};
 use bramble_durable::if_exists;
 use serde::{Deserialize, Serialize};
+
+use crate::tree_copy;
 
 const REPLICAS: &str = "replicas";
 const RECORD: &str = "copy.json";
@@ -47,6 +52,7 @@ pub(super) struct Record {
 #[derive(Debug, Clone)]
 pub(super) struct LocalCopy {
     root: PathBuf,
+    layout: Layout,
     pub(super) replica: Replica,
     pub(super) directory: ReplicatedDirectory,
 }
@@ -55,7 +61,12 @@ impl LocalCopy {
     pub(super) fn new(layout: &Layout, id: VolumeId, minor: u16) -> Self {
         let root = layout.data_dir().join(REPLICAS).join(id.to_string());
         let replica = Replica { directory: root.join("drbd"), minor: minor.into() };
-        Self { root, replica, directory: ReplicatedDirectory::new(layout, id) }
+        Self {
+            root,
+            layout: layout.clone(),
+            replica,
+            directory: ReplicatedDirectory::new(layout, id),
+        }
     }
 
     /// A corrupt record counts as a missing image, which is replaced only if it is not in sync.
@@ -89,13 +100,35 @@ impl LocalCopy {
         Ok(())
     }
 
-    pub(super) fn import(&self, volume: &VolumeCopy, record: &Record) -> Result<(), CopyError> {
+    /// The files that an import copies: those of the bind source `path`, or else the volume's.
+    pub(super) fn source(&self, name: &str, path: Option<&str>) -> Result<PathBuf, CopyError> {
+        let Some(path) = path else { return Ok(self.directory.plain_files(name)?) };
+        let missing = || io::Error::new(io::ErrorKind::NotFound, format!("{path} does not exist"));
+        Ok(host_path(&self.layout, Path::new(path)).ok_or_else(missing)?)
+    }
+
+    pub(super) fn import(
+        &self,
+        volume: &VolumeCopy,
+        source: &Path,
+        record: &Record,
+    ) -> Result<(), CopyError> {
+        let source = source.canonicalize()?;
+        let (directory, entry) = match volume.labels.get(FILE_LABEL).filter(|_| source.is_file()) {
+            Some(name) if source.ends_with(name) => {
+                (source.parent().unwrap_or(&source), name.as_str())
+            }
+            Some(_) => {
+                return Err(io::Error::other("it is a link to a file with another name").into());
+            }
+            None => (&*source, "."),
+        };
+        let copy = |_: &Path, to: &Path| tree_copy::copy_entry(directory, entry, to);
         self.allocate(record.size, Content::FileSystem)?;
         self.replica.attach()?;
         self.replica.promote(false)?;
         self.replica.mount(self.directory.mount_point())?;
-        let (copied, detached) =
-            (self.directory.import(volume, crate::tree_copy::copy), self.down());
+        let (copied, detached) = (self.directory.import(volume, copy), self.down());
         copied?;
         detached?;
         self.save(record)

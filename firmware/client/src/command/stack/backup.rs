@@ -41,6 +41,11 @@ pub struct Backups {
 }
 
 impl Backup {
+    /// A backup to the stack's own target.
+    pub(super) const fn of(stack: String) -> Self {
+        Self { stack, to: None }
+    }
+
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let Self { stack, to } = self;
         let path = format!("/bramble/stacks/{}/backups", escape(&stack));

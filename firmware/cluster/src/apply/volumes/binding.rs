@@ -69,10 +69,13 @@ impl ClusterState {
         }
     }
 
-    fn start_survey(&mut self, stamp: Stamp) {
+    pub(in crate::apply) fn start_survey(&mut self, stamp: Stamp) {
         let names = self.services().values().flat_map(|service| written_names(service)).collect();
         let retired = self.volumes.survey.retired.clone();
-        self.volumes.survey = Arc::new(VolumeSurvey { version: stamp.version, names, retired });
+        let policies = self.protection().into_iter().flat_map(|it| it.stacks.values());
+        let caches = policies.flat_map(|policy| policy.caches.clone()).collect();
+        let survey = VolumeSurvey { version: stamp.version, names, retired, caches };
+        self.volumes.survey = Arc::new(survey);
         self.volumes.surveyed_at = stamp.at;
     }
 

@@ -7,15 +7,16 @@ use std::sync::Arc;
 use super::{super::Stamp, refusal};
 use crate::{
     ClusterState, Kind, NodeId, NodeState, Rejection, Replica, Replication, ReplicationCommand,
-    ReplicationPhase, RetiredCopy, Version, Volume, VolumeId, rejection::check_version,
-    volume::replication::options::checked_size,
+    ReplicationPhase, RetiredCopy, Version, Volume, VolumeId,
+    rejection::check_version,
+    volume::replication::options::{MANAGED_SIZE, checked_size},
 };
 
 /// A recovered cluster skips every epoch that its lost entries could have used.
 const RECOVERY_EPOCHS: u64 = 1 << 32;
 
 impl ClusterState {
-    pub(super) fn apply_replication(
+    pub(in crate::apply) fn apply_replication(
         &mut self,
         command: &ReplicationCommand,
         stamp: Stamp,
@@ -51,6 +52,29 @@ impl ClusterState {
                 return Ok(());
             }
         };
+        let id = changed.copy.id;
+        let source = self.volumes.get(id).and_then(|it| it.replication.as_ref()?.source.clone());
+        self.store_replicated(changed, stamp);
+        source.inspect(|path| self.settle_import(path, id, stamp));
+        Ok(())
+    }
+
+    /// Starts a conversion for a policy.
+    pub(in crate::apply) fn replicate_managed(
+        &mut self,
+        id: VolumeId,
+        stamp: Stamp,
+    ) -> Result<(), Rejection> {
+        let volume = self.idle_volume(id)?;
+        let source = volume.awaited_path().filter(|path| self.running_import(path) == Some(path));
+        if volume.replication.is_some() || (source.is_none() && !self.awaits_replication(volume)) {
+            return Err(refusal(volume, "no policy requests its conversion"));
+        }
+        let mut changed = self.enabled(volume.clone(), MANAGED_SIZE, stamp)?;
+        if let Some(replication) = &mut changed.replication {
+            (replication.is_managed, replication.needs_size) = (true, true);
+            replication.source = source.map(str::to_owned);
+        }
         self.store_replicated(changed, stamp);
         Ok(())
     }

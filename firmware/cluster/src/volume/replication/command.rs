@@ -114,6 +114,8 @@ pub enum ReplicationStep {
     Revert,
     /// The primary requests this size, because the volume is nearly full.
     Grow(u64),
+    /// The node has chosen this size for an import.
+    Fit(u64),
 }
 
 impl ReplicationStep {

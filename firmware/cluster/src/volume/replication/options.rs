@@ -10,6 +10,16 @@ const MIN_SIZE: u64 = 32 * MIB;
 /// The largest volume. DRBD's bitmap takes 32 MiB of memory per TiB.
 pub const MAX_REPLICATED_SIZE: u64 = 1 << 40;
 
+/// The smallest volume that a policy creates. A growth takes seconds, in which a new database can
+/// write more than a smaller one has left.
+pub(crate) const MANAGED_SIZE: u64 = 256 * MIB;
+
+/// The size that a policy gives to a volume whose files take `bytes`.
+pub fn managed_size(bytes: u64) -> u64 {
+    let size = bytes.saturating_add(bytes / 2).saturating_add(MANAGED_SIZE / 4);
+    size.clamp(MANAGED_SIZE, MAX_REPLICATED_SIZE).next_multiple_of(MIB)
+}
+
 /// The size of the replicated volume that driver options request; `None` for a plain volume.
 ///
 /// # Errors

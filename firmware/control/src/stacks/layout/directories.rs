@@ -9,7 +9,7 @@ use crate::services::data::{mounts, source_of};
 use bramble_api_types::service::STACK_LABEL;
 use bramble_api_types::stack::{Layout, PathKind};
 use bramble_cluster::{
-    CONTENT_LABEL, DIRECTORY_LABEL, Labels, MountKind, SUBPATH_LABEL, ServiceSpec,
+    CONTENT_LABEL, DIRECTORY_LABEL, FILE_LABEL, Labels, MountKind, SUBPATH_LABEL, ServiceSpec,
 };
 
 use super::{
@@ -17,9 +17,6 @@ use super::{
     facts::{Facts, Refusal, RelativeMount},
     paths::{below, file_name, lineage, looks_like_file, volume_name},
 };
-
-/// The label of a volume whose relative path is a file. Its value is the file's name in the volume.
-const FILE_LABEL: &str = "bramble.file";
 
 /// A root and the mounts of paths inside it.
 struct Root<'a> {

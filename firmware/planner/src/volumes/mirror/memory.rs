@@ -118,7 +118,7 @@ impl Memory {
                 self.is_unverified = false;
             }
             Step::Verify => self.verifying = basis.pending_verification(),
-            Step::Report => self.epoch = epoch + 1,
+            Step::Report | Step::Measure => self.epoch = epoch + 1,
             Step::Connect { peer, .. } => {
                 (self.peer, self.attempts) = (Some(*peer), 0);
                 self.connects = self.connects.saturating_add(1);

@@ -160,7 +160,10 @@ impl<'a> Placement<'a> {
                 let has_companion = self.second_copies().any(|(holder, _)| holder == node.id);
                 let copies =
                     volumes.replicated().filter(|(_, it)| it.copies.contains_key(&node.id));
-                (!self.can_run(node), !has_companion, copies.count())
+                let mut policies =
+                    self.services.iter().filter_map(|it| self.view.state.policy_of(&it.spec));
+                let is_planned = policies.any(|policy| policy.second == Some(node.id));
+                (!self.can_run(node), !has_companion, !is_planned, copies.count())
             })
         };
         let current = second.and_then(|(node, copy)| Some((self.view.board(node)?, copy)));

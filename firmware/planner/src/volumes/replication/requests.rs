@@ -44,6 +44,9 @@ pub(crate) fn blockage(
 ) -> Option<String> {
     let is_requested = source.mount.replicated_size().is_some();
     let Some(replication) = &volume.replication else {
+        if !is_requested && state.awaits_replication(volume) {
+            return Some(format!("waits for {}, which is being converted", source.name));
+        }
         if !is_requested || volume.is_new() {
             return None;
         }
@@ -65,7 +68,10 @@ pub(crate) fn blockage(
 pub(crate) fn dependents(state: &ClusterState) -> impl Iterator<Item = ServiceId> {
     let users = state.volumes().replicated().flat_map(|(volume, _)| &volume.users);
     let users = users.filter_map(|user| state.service_by_name(&user.service));
-    users.chain(requesters(state)).map(|service| service.id)
+    users
+        .chain(requesters(state))
+        .chain(crate::protection::dependents(state))
+        .map(|service| service.id)
 }
 
 fn requesters(state: &ClusterState) -> impl Iterator<Item = &Service> {

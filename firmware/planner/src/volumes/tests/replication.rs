@@ -1,6 +1,7 @@
 //! The leader's planning, with nodes that do at once what the record asks of them.
 
 mod damage;
+mod protection;
 
 use std::{sync::Arc, time::Duration};
 
@@ -106,6 +107,7 @@ fn node_step(
         return None;
     }
     match record.phase {
+        ReplicationPhase::Importing if record.needs_size => return Some(Step::Fit(300 * MIB)),
         ReplicationPhase::Importing => {
             return Some(Step::Imported { copy, secret: Default::default() });
         }

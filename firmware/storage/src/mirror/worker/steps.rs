@@ -1,8 +1,9 @@
 //! Runs the planner's steps.
 
-use std::{io, thread, time::Duration};
+use std::{io, path::PathBuf, thread, time::Duration};
 
-use bramble_cluster::{CopyId, Replication, ReplicationStep, Volume, chain};
+use bramble_cluster::{CopyId, Replication, ReplicationStep, Volume, chain, managed_size};
+use bramble_containers::footprint;
 use bramble_drbd::Link;
 use bramble_network::mesh::VolumeTunnel;
 use bramble_planner::volumes::mirror::Step;
@@ -31,9 +32,18 @@ impl Worker {
         Ok(match step.clone() {
             Step::Propose(step) => self.propose(step.at(self.id, replication.epoch)),
             Step::Import => {
-                self.lock().await?;
+                let source = self.source(replication).await?;
+                self.lock(replication.source.is_some().then(|| source.clone())).await?;
                 let record = self.new_record(replication)?;
-                self.spawn(move |it| it.import(&copy, &record))
+                self.spawn(move |it| it.import(&copy, &source, &record))
+            }
+            Step::Measure => {
+                // If the files cannot be found, the import says so.
+                let source = self.source(replication).await.unwrap_or_default();
+                let bytes = self.spawn(move |_| Ok(footprint(&source, || true))).await?;
+                self.propose(
+                    ReplicationStep::Fit(managed_size(bytes)).at(self.id, replication.epoch),
+                )
             }
             Step::Create => {
                 let record = self.new_record(replication)?;
@@ -69,7 +79,7 @@ impl Worker {
             Step::Verify => self.spawn(|it| Ok(it.replica.verify()?)),
             Step::Report => self.report(replication.epoch),
             Step::Export => {
-                self.lock().await?;
+                self.lock(None).await?;
                 self.may_have_export = true;
                 let epoch = replication.epoch;
                 self.spawn(move |it| {
@@ -77,6 +87,11 @@ impl Worker {
                 })
             }
         })
+    }
+
+    fn source(&self, replication: &Replication) -> BoxFuture<'static, Outcome<PathBuf>> {
+        let (name, path) = (self.name.clone(), replication.source.clone());
+        self.spawn(move |it| it.source(&name, path.as_deref()))
     }
 
     fn report(&self, epoch: u64) -> BoxFuture<'static, Outcome> {
@@ -134,13 +149,15 @@ impl Worker {
         if users.is_empty() { Ok(()) } else { Err("a container still uses it".to_owned()) }
     }
 
-    async fn lock(&mut self) -> Outcome {
+    async fn lock(&mut self, directory: Option<PathBuf>) -> Outcome {
         let engine = &self.node.disk.engine;
         let hold = match self.hold.take() {
             Some(hold) => hold,
-            None => {
-                engine.keeper().reserve_volume(&self.name, None).await.map_err(|it| chain(&it))?
-            }
+            None => engine
+                .keeper()
+                .reserve_volume(&self.name, directory)
+                .await
+                .map_err(|it| chain(&it))?,
         };
         if engine.volume_users().contains_key(&self.name) || !hold.users().await.is_empty() {
             return Err(DiskError::InUse(self.name.clone()).to_string());
@@ -201,6 +218,7 @@ pub(super) fn describe(step: &Step) -> String {
         Step::Reset => "reset the copy",
         Step::Enlarge(_) => "enlarge the image",
         Step::Resize(_) => "grow the file system",
+        Step::Measure => "measure the files",
         Step::Export => "export the files",
         Step::DropCache => "drop the image's cache",
         Step::Verify => "start a verification",

@@ -88,6 +88,7 @@ pub(super) fn take(
         Step::Discard => it.discard()?,
         Step::Revert => it.revert()?,
         Step::Grow(size) => it.grow(*size)?,
+        Step::Fit(size) => it.fit(*size)?,
     }
     Ok(Volume { replication: Some(it.next), ..it.volume })
 }
@@ -204,6 +205,8 @@ impl Transition<'_> {
         let copy = self.replica(self.volume.node)?;
         (copy.id, copy.size, copy.is_in_sync, copy.has_data) = (Some(id), size, true, true);
         (self.next.phase, self.next.usable_size) = (Phase::Active, size);
+        // An adopted directory is left behind.
+        (self.next.source, self.volume.copy.is_mount) = (None, false);
         Ok(())
     }
 
@@ -211,6 +214,13 @@ impl Transition<'_> {
         let size = checked_size(size).map_err(|_| "that size is invalid")?;
         ensure(self.next.is_serving() && size > self.next.size, WRONG_PHASE)?;
         (self.next.size, self.volume.replication_error) = (size, String::new());
+        Ok(())
+    }
+
+    fn fit(&mut self, size: u64) -> Checked {
+        ensure(self.next.phase == Phase::Importing && self.next.needs_size, WRONG_PHASE)?;
+        let size = checked_size(size).map_err(|_| "that size is invalid")?;
+        (self.next.size, self.next.needs_size) = (size.max(self.next.size), false);
         Ok(())
     }
 

@@ -1,0 +1,119 @@
+//! The protection of applications: policies, their plans, and what the loss of a node would cost.
+
+use serde::{Deserialize, Serialize};
+
+/// The body of `POST /bramble/protection`, and part of a [`ProtectRequest`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct BackupSettings {
+    /// The cron schedule; by default daily at 03:00.
+    pub schedule: Option<String>,
+    /// Its time zone; by default UTC.
+    pub time_zone: Option<String>,
+    /// The target; by default a volume on another node.
+    pub target: Option<String>,
+    /// How many backups to keep.
+    pub keep: Option<u32>,
+}
+
+/// The body of `POST /bramble/stacks/{name}/protection`. What it omits stays as it was.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct ProtectRequest {
+    /// The backups.
+    pub backup: BackupSettings,
+    /// Whether to replicate the data; by default true.
+    pub replicate: Option<bool>,
+    /// Mounts that stay on their node without a copy or a backup.
+    pub exclude: Vec<String>,
+    /// Mounts whose files need not be kept.
+    pub caches: Vec<String>,
+    /// Mounts that are no longer left out.
+    pub include: Vec<String>,
+}
+
+/// What protecting a stack does.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ProtectionPlan {
+    /// Its volumes and bind mounts.
+    pub items: Vec<PlannedData>,
+    /// The node for the second copies; empty if there are none.
+    pub second_node: String,
+    /// Why nothing is replicated; empty if something can be.
+    pub replication_unavailable: String,
+    /// The backup schedule; empty if there is no target.
+    pub schedule: String,
+    /// The backup target.
+    pub target: String,
+    /// An estimate of the stack's one stop; 0 if it keeps running.
+    pub downtime_seconds: u64,
+    /// An estimate of the time until the second copies are complete.
+    pub sync_seconds: u64,
+    /// What keeps the stack from failing over.
+    pub ties: Vec<String>,
+    /// Why the plan cannot be applied; empty if it can.
+    pub refusal: String,
+}
+
+/// One volume or bind mount of a [`ProtectionPlan`].
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PlannedData {
+    /// Its name or path.
+    pub name: String,
+    /// The host name of its node.
+    pub node: String,
+    /// `replicate`, `replicated`, `backup`, `exclude` or `cache`.
+    pub action: String,
+    /// The space that its files need.
+    pub bytes: u64,
+    /// The space that a new copy takes on each of two nodes.
+    pub size: u64,
+}
+
+/// The response of `GET /bramble/protection`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ProtectionStatus {
+    /// The backups of all applications, if they are enabled.
+    pub default: Option<BackupSettings>,
+    /// The applications that have data or a policy, by name.
+    pub applications: Vec<ApplicationStatus>,
+}
+
+/// A stack, or a service outside any stack.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ApplicationStatus {
+    /// Its name.
+    pub name: String,
+    /// Whether it has a policy of its own.
+    pub is_protected: bool,
+    /// The worst cost of losing one node: `nothing`, `since_backup` or `everything`.
+    pub loss: String,
+    /// That cost in words, with the volume and the backup.
+    pub message: String,
+    /// Whether it runs again elsewhere, with its data, after the loss of any one node.
+    pub fails_over: bool,
+    /// Why it does not.
+    pub obstacle: String,
+    /// Whether all of its tasks run.
+    pub is_running: bool,
+    /// Its volumes and bind mounts.
+    pub volumes: Vec<DataStatus>,
+}
+
+/// One volume or bind mount of an [`ApplicationStatus`].
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DataStatus {
+    /// Its name or path.
+    pub name: String,
+    /// The host name of its node or primary.
+    pub node: String,
+    /// `plain`, `excluded`, `converting`, `syncing`, `degraded` or `redundant`.
+    pub state: String,
+    /// Why a policy left it plain, or why it is degraded.
+    pub reason: String,
+}

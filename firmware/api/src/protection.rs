@@ -1,0 +1,70 @@
+//! The protection of applications.
+
+use std::sync::Arc;
+
+use axum::{
+    Json,
+    extract::{Path, State},
+    http::StatusCode,
+    routing::{get, post},
+};
+use bramble_api_types::protection::{
+    BackupSettings, ProtectRequest, ProtectionPlan, ProtectionStatus,
+};
+use bramble_control::{Control, protection};
+
+use crate::{
+    body::JsonBody,
+    error::ApiError,
+    routes::{Routes, Target},
+};
+
+pub(crate) fn routes() -> Routes {
+    Routes::on(Target::Leader)
+        .read("/bramble/protection", get(status))
+        .change("/bramble/protection", post(enable_backups).delete(disable_backups))
+        .read("/bramble/stacks/{name}/protection-plan", post(protect::<true>))
+        .change("/bramble/stacks/{name}/protection", post(protect::<false>).delete(unprotect))
+        .change("/bramble/stacks/{name}/failover", post(test_failover))
+}
+
+async fn status(State(control): State<Arc<Control>>) -> Result<Json<ProtectionStatus>, ApiError> {
+    Ok(Json(protection::status(&control).await?))
+}
+
+async fn enable_backups(
+    State(control): State<Arc<Control>>,
+    JsonBody(settings): JsonBody<BackupSettings>,
+) -> Result<StatusCode, ApiError> {
+    protection::set_default(&control, Some(settings)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn disable_backups(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
+    protection::set_default(&control, None).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn protect<const IS_DRY_RUN: bool>(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<ProtectRequest>,
+) -> Result<Json<ProtectionPlan>, ApiError> {
+    Ok(Json(protection::protect(&control, name, request, IS_DRY_RUN).await?))
+}
+
+async fn unprotect(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    protection::unprotect(&control, name).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn test_failover(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    protection::test_failover(&control, &name).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,92 @@
+//! `bramble protection`: what a loss would cost, and the backups of all applications.
+
+use anyhow::Result;
+use bramble_api_types::protection::{BackupSettings, ProtectionStatus};
+use clap::{Args, Subcommand};
+
+use super::output::{ListFormat, Table};
+use crate::api::{Client, Query};
+
+const ROUTE: &str = "/bramble/protection";
+
+/// The subcommands of `bramble protection`.
+#[derive(Debug, Subcommand)]
+pub enum Protection {
+    /// List what each application would lose with its node
+    #[command(alias = "list")]
+    Ls {
+        #[command(flatten)]
+        format: ListFormat,
+    },
+    /// Back up every application that has no schedule, including those deployed later
+    Enable(BackupOptions),
+    /// End those backups; protected stacks, labels and existing backups are not affected
+    Disable,
+}
+
+/// The settings of scheduled backups. An omitted one keeps its value.
+#[derive(Debug, Args)]
+pub struct BackupOptions {
+    /// Backup schedule in cron syntax (default: "0 3 * * *")
+    #[arg(long, value_name = "SCHEDULE")]
+    schedule: Option<String>,
+    /// Time zone of the schedule (default: UTC)
+    #[arg(long, value_name = "ZONE")]
+    time_zone: Option<String>,
+    /// Backup target, such as nas:home (default, or "": the volume `backups` on another node)
+    #[arg(long, value_name = "TARGET")]
+    to: Option<String>,
+    /// Number of backups to keep (default: 7)
+    #[arg(long, value_name = "N")]
+    keep: Option<u32>,
+}
+
+impl From<BackupOptions> for BackupSettings {
+    fn from(BackupOptions { schedule, time_zone, to, keep }: BackupOptions) -> Self {
+        Self { schedule, time_zone, target: to, keep }
+    }
+}
+
+impl Protection {
+    pub(super) async fn run(self, client: &Client) -> Result<()> {
+        match self {
+            Self::Ls { format } => list(client, &format).await,
+            Self::Enable(options) => {
+                let body = crate::api::json_body(&BackupSettings::from(options))?;
+                client.send(hyper::Method::POST, ROUTE, &Query::new(), body).await?;
+                eprintln!(
+                    "enabled; the first backups start within a minute: see `bramble protection ls`"
+                );
+                Ok(())
+            }
+            Self::Disable => client.delete(ROUTE, &Query::new()).await,
+        }
+    }
+}
+
+pub(super) async fn status(client: &Client) -> Result<ProtectionStatus> {
+    client.get(ROUTE, &Query::new()).await
+}
+
+async fn list(client: &Client, format: &ListFormat) -> Result<()> {
+    let mut table = Table::new(&[
+        ("APPLICATION", "Name"),
+        ("STACK POLICY", "StackPolicy"),
+        ("FAILS OVER", "FailsOver"),
+        ("LOSS", "Loss"),
+        ("DETAILS", "Message"),
+    ]);
+    let answer = |holds: bool| if holds { "yes" } else { "no" }.to_owned();
+    for application in status(client).await?.applications {
+        table.row([
+            ("ID", application.name.clone()),
+            ("Name", application.name),
+            ("StackPolicy", answer(application.is_protected)),
+            ("FailsOver", answer(application.fails_over)),
+            ("Loss", application.loss.replace('_', " ")),
+            ("Message", application.message),
+            ("Obstacle", application.obstacle),
+        ]);
+    }
+    table.print(format)
+}

@@ -1,0 +1,257 @@
+//! `bramble stack protect`, `unprotect` and `test-failover`
+
+use std::{
+    fmt::Write,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use bramble_api_types::{
+    escape,
+    protection::{ApplicationStatus, DataStatus, ProtectRequest, ProtectionPlan},
+};
+use clap::Args;
+
+use super::backup::Backup;
+use crate::{
+    api::{Client, Query},
+    command::{
+        human::{binary_size, short_duration},
+        output::print,
+        protection::{BackupOptions, status},
+        question::is_agreed,
+    },
+};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a stack may stay degraded or stopped, or the leader unreachable, while a command waits.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The arguments of `stack protect`. An omitted option keeps its value.
+#[derive(Debug, Args)]
+pub struct Protect {
+    /// Stack name
+    stack: String,
+    /// Mount that stays on its node without a copy or a backup, such as media: a volume name, a bind
+    /// source or a path in a container
+    #[arg(long, value_name = "MOUNT")]
+    exclude: Vec<String>,
+    /// Mount whose files need not be kept, so that it does not tie the stack to a node
+    #[arg(long, value_name = "MOUNT")]
+    cache: Vec<String>,
+    /// Mount to protect although it was left out earlier
+    #[arg(long, value_name = "MOUNT")]
+    include: Vec<String>,
+    /// Only schedule backups
+    #[arg(long)]
+    no_replication: bool,
+    /// Replicate although --no-replication was given earlier
+    #[arg(long, conflicts_with = "no_replication")]
+    replication: bool,
+    #[command(flatten)]
+    backup: BackupOptions,
+    /// Only show the plan
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before the stack is stopped
+    #[arg(short, long)]
+    yes: bool,
+    /// Do not wait for the copies and the first backup
+    #[arg(short, long)]
+    detach: bool,
+}
+
+/// The arguments of `stack unprotect` and `stack test-failover`.
+#[derive(Debug, Args)]
+pub struct Named {
+    /// Stack name
+    stack: String,
+    /// Do not wait for the result
+    #[arg(short, long)]
+    detach: bool,
+}
+
+impl Protect {
+    pub(super) async fn run(self, client: &Client) -> Result<()> {
+        let (stack, query) = (self.stack, Query::new());
+        let request = ProtectRequest {
+            backup: self.backup.into(),
+            replicate: (self.replication || self.no_replication).then_some(self.replication),
+            exclude: self.exclude,
+            caches: self.cache,
+            include: self.include,
+        };
+        let plan: ProtectionPlan =
+            client.post(&path(&stack, "protection-plan"), &query, &request).await?;
+        print(&render(&plan)?)?;
+        ensure!(plan.refusal.is_empty(), "{}", plan.refusal);
+        if self.dry_run {
+            return Ok(());
+        }
+        let question = format!("Stop {stack} once, and protect it?");
+        ensure!(
+            self.yes || plan.downtime_seconds == 0 || is_agreed(&question, "--yes")?,
+            "cancelled"
+        );
+        let plan: ProtectionPlan =
+            client.post(&path(&stack, "protection"), &query, &request).await?;
+        if self.detach {
+            return Ok(());
+        }
+        let is_done =
+            |volume: &DataStatus| ["plain", "excluded", "redundant"].contains(&&*volume.state);
+        let restarts = plan.downtime_seconds > 0;
+        let found = wait(client, &stack, |it| {
+            it.volumes.iter().all(is_done) && (it.is_running || !restarts)
+        })
+        .await?;
+        if found.volumes.iter().any(|volume| volume.state != "excluded") {
+            let first = Backup::of(stack.clone()).run(client).await;
+            first.context("the policy is stored, but its backups fail: correct it with --to")?;
+        }
+        let found = wait(client, &stack, |_| true).await?;
+        eprintln!("{stack}: {}", found.message);
+        for volume in found.volumes.iter().filter(|volume| volume.state == "plain") {
+            let was_planned =
+                plan.items.iter().any(|item| item.name == volume.name && item.size > 0);
+            ensure!(!was_planned, "failed to replicate {}: {}", volume.name, volume.reason);
+        }
+        Ok(())
+    }
+}
+
+impl Named {
+    pub(super) async fn unprotect(self, client: &Client) -> Result<()> {
+        client.delete(&path(&self.stack, "protection"), &Query::new()).await?;
+        if !self.detach {
+            let is_done =
+                |it: &ApplicationStatus| it.volumes.iter().all(|it| it.state != "converting");
+            wait(client, &self.stack, is_done).await?;
+            eprintln!("stack {} is no longer protected; its backups were kept", self.stack);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn test_failover(self, client: &Client) -> Result<()> {
+        let (stack, before) = (&self.stack, wait(client, &self.stack, |_| true).await?);
+        client.trigger(&path(stack, "failover"), &Query::new()).await?;
+        if self.detach {
+            return Ok(());
+        }
+        let has_moved = |volume: &DataStatus| {
+            volume.state != "converting"
+                && before
+                    .volumes
+                    .iter()
+                    .all(|old| old.name != volume.name || old.node != volume.node)
+        };
+        let started = Instant::now();
+        wait(client, stack, |now| now.is_running && now.volumes.iter().all(has_moved)).await?;
+        eprintln!(
+            "stack {stack} runs on its other node after {}",
+            short_duration(started.elapsed())
+        );
+        Ok(())
+    }
+}
+
+fn path(stack: &str, action: &str) -> String {
+    format!("/bramble/stacks/{}/{action}", escape(stack))
+}
+
+/// Prints each change of a volume's state until the application is as wanted.
+async fn wait(
+    client: &Client,
+    stack: &str,
+    is_wanted: impl Fn(&ApplicationStatus) -> bool,
+) -> Result<ApplicationStatus> {
+    let (mut shown, mut progressed) = (None::<Vec<String>>, Instant::now());
+    loop {
+        let cause = match status(client).await {
+            Ok(all) => {
+                let found =
+                    all.applications.into_iter().find(|application| application.name == stack);
+                let found = found.unwrap_or_else(|| ApplicationStatus {
+                    is_running: true,
+                    ..ApplicationStatus::default()
+                });
+                if is_wanted(&found) {
+                    return Ok(found);
+                }
+                let line = |it: &DataStatus| {
+                    format!("{} on {}: {} {}", it.name, it.node, it.state, it.reason)
+                };
+                let lines = Vec::from_iter(found.volumes.iter().map(line));
+                for new in
+                    lines.iter().filter(|line| shown.as_ref().is_none_or(|old| !old.contains(line)))
+                {
+                    eprintln!("{}", new.trim_end());
+                }
+                if found
+                    .volumes
+                    .iter()
+                    .any(|volume| ["converting", "syncing"].contains(&&*volume.state))
+                {
+                    progressed = Instant::now();
+                }
+                shown = Some(lines);
+                format!("see `bramble why {stack}`")
+            }
+            Err(error) if crate::api::is_not_found(&error) => return Err(error),
+            Err(error) => format!("{error:#}"),
+        };
+        if progressed.elapsed() > STALL_TIMEOUT {
+            bail!("stack {stack} makes no progress, and the cluster keeps trying: {cause}");
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn render(plan: &ProtectionPlan) -> Result<String> {
+    let mut text = String::new();
+    for item in &plan.items {
+        let action = match item.action.as_str() {
+            "replicate" => {
+                format!("replicate {} in {}", binary_size(item.bytes), binary_size(item.size))
+            }
+            "replicated" => "already replicated".to_owned(),
+            "backup" => format!("back up {}", binary_size(item.bytes)),
+            "exclude" => "excluded: no copy and no backup".to_owned(),
+            _ => "cache: not kept".to_owned(),
+        };
+        let place = if item.node.is_empty() { String::new() } else { format!(" on {}", item.node) };
+        writeln!(text, "{}{place}: {action}", item.name)?;
+    }
+    let time = |seconds| short_duration(Duration::from_secs(seconds));
+    if plan.downtime_seconds > 0 {
+        let size = binary_size(plan.items.iter().map(|item| item.size).sum());
+        writeln!(
+            text,
+            "Copies:   {size} here and on {}, in sync after about {}",
+            plan.second_node,
+            time(plan.sync_seconds)
+        )?;
+        writeln!(text, "Downtime: one stop of about {}", time(plan.downtime_seconds))?;
+    }
+    if plan.items.iter().any(|item| item.size > 0 && item.name.starts_with('/')) {
+        writeln!(
+            text,
+            "Paths:    their files move into volumes; the originals stay, and are no longer used"
+        )?;
+    }
+    if !plan.target.is_empty() {
+        writeln!(text, "Backups:  `{}` to {}", plan.schedule, plan.target)?;
+    }
+    if !plan.replication_unavailable.is_empty() {
+        writeln!(
+            text,
+            "Failover: no, only backups. Replication is unavailable: {}",
+            plan.replication_unavailable
+        )?;
+    } else if plan.ties.is_empty() {
+        writeln!(text, "Failover: yes")?;
+    } else {
+        writeln!(text, "Failover: no\n  {}", plan.ties.join("\n  "))?;
+    }
+    Ok(text)
+}

@@ -1,0 +1,255 @@
+//! Sets the policies that replicate and back up applications. These operations run on the leader,
+//! which carries a policy out whether or not the client stays connected.
+
+mod status;
+
+use std::collections::BTreeSet;
+
+use bramble_api_types::protection::{BackupSettings, PlannedData, ProtectRequest, ProtectionPlan};
+use bramble_cluster::{
+    BackupPolicy, BackupTarget, ClusterState, Command, Feature, ProtectionCommand, StackPolicy,
+    VolumeCommand,
+};
+use bramble_planner::{
+    protection::{
+        applications,
+        plan::{self, Action, Facts, Plan},
+    },
+    volumes::plan_move,
+};
+
+pub use self::status::status;
+use crate::{
+    Control, ControlError,
+    volume_survey::{Query, Survey},
+};
+
+const DEFAULT_SCHEDULE: &str = "0 3 * * *";
+/// For the estimates: an SD card copies onto itself at about half its sequential write speed.
+const COPY_BYTES_PER_SECOND: u64 = 8 << 20;
+/// The limit of a resync.
+const SYNC_BYTES_PER_SECOND: u64 = 20 << 20;
+/// The time to stop a stack, create its images and start it again.
+const RESTART_SECONDS: u64 = 20;
+
+/// Enables, changes or, with `None`, disables the backups of all applications.
+pub async fn set_default(
+    control: &Control,
+    settings: Option<BackupSettings>,
+) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    let current = state.protection().and_then(|protection| protection.default.as_ref());
+    settings.as_ref().map_or(Ok(()), |settings| check_target(&state, settings))?;
+    let policy = settings.map(|settings| merged(settings, current));
+    submit(control, ProtectionCommand::SetDefault(policy)).await
+}
+
+/// Plans the protection of a stack and, unless `is_dry_run`, starts it.
+pub async fn protect(
+    control: &Control,
+    stack: String,
+    request: ProtectRequest,
+    is_dry_run: bool,
+) -> Result<ProtectionPlan, ControlError> {
+    let state = control.cluster.state();
+    state.require(Feature::Protection)?;
+    if state.services_of(&stack).next().is_none() {
+        return Err(ControlError::NotFound { kind: "stack", name: stack });
+    }
+    check_target(&state, &request.backup)?;
+    let policy = policy(&state, &stack, request)?;
+    let query = Query { measured: plan::measured_names(&state, &stack), ..Query::default() };
+    let facts = facts(Survey::take(control, &query).await);
+    let plan = plan::plan(&state, &stack, policy, &facts)?;
+    let described = describe(&state, &plan, &facts);
+    if !is_dry_run {
+        if !described.refusal.is_empty() {
+            return Err(ControlError::Conflict(format!(
+                "{}; nothing was changed",
+                described.refusal
+            )));
+        }
+        let Plan { policy, inputs, .. } = plan;
+        submit(control, ProtectionCommand::Protect { stack, policy: Box::new(policy), inputs })
+            .await?;
+    }
+    Ok(described)
+}
+
+/// Removes a stack's policy. Its backups stay, and its volumes become plain again.
+pub async fn unprotect(control: &Control, stack: String) -> Result<(), ControlError> {
+    submit(control, ProtectionCommand::Unprotect(stack)).await
+}
+
+/// Hands all volumes of a stack over to their second node.
+pub async fn test_failover(control: &Control, stack: &str) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    let refuse = |reason: String| {
+        ControlError::Conflict(format!("stack {stack} cannot fail over: {reason}"))
+    };
+    let volumes = applications(&state).remove(stack);
+    let volumes =
+        volumes.ok_or_else(|| refuse("it has no volumes, or does not exist".to_owned()))?;
+    let (mut commands, mut moved) = (Vec::new(), BTreeSet::new());
+    for volume in volumes {
+        let name = &volume.copy.name;
+        let Some(to) = state.failover_node(volume).and_then(|node| state.node(node)) else {
+            let gap = state.redundancy_gap(volume).unwrap_or_else(|| "it has one copy".to_owned());
+            return Err(refuse(format!("{name}: {gap}")));
+        };
+        let group = plan_move(&state, volume, to).map_err(|error| refuse(error.to_string()))?;
+        let ids = BTreeSet::from_iter(group.iter().map(|member| member.copy.id));
+        if moved.is_disjoint(&ids) {
+            moved.extend(&ids);
+            commands.push(Command::Volume(VolumeCommand::StartMigration { ids, to: to.id }));
+        }
+    }
+    for command in commands {
+        control.cluster.change(command).await?;
+    }
+    Ok(())
+}
+
+async fn submit(control: &Control, command: ProtectionCommand) -> Result<(), ControlError> {
+    control.cluster.state().require(Feature::Protection)?;
+    control.cluster.change(Command::Protection(command)).await.map(drop)
+}
+
+/// A mistyped node must not replace a target that works.
+fn check_target(state: &ClusterState, settings: &BackupSettings) -> Result<(), ControlError> {
+    let target = settings.target.as_deref().and_then(BackupTarget::parse);
+    let Some(BackupTarget::Volume { node: Some(name), .. }) = target else { return Ok(()) };
+    let mut nodes = state.nodes().values();
+    if nodes.any(|node| node.description.hostname == name || node.id.to_string() == name) {
+        return Ok(());
+    }
+    Err(ControlError::BadRequest(format!("target node {name} not found; nothing was changed")))
+}
+
+/// An empty target returns to the automatic one.
+fn merged(new: BackupSettings, old: Option<&BackupPolicy>) -> BackupPolicy {
+    let schedule = new.schedule.or_else(|| Some(old?.schedule.clone()));
+    let old = old.cloned().unwrap_or_default();
+    BackupPolicy {
+        schedule: schedule.unwrap_or_else(|| DEFAULT_SCHEDULE.to_owned()),
+        time_zone: new.time_zone.or(old.time_zone),
+        target: new.target.or(old.target).filter(|target| !target.is_empty()),
+        keep: new.keep.or(old.keep),
+    }
+}
+
+fn policy(
+    state: &ClusterState,
+    stack: &str,
+    request: ProtectRequest,
+) -> Result<StackPolicy, ControlError> {
+    let protection = state.protection();
+    let old = protection.and_then(|protection| protection.stacks.get(stack));
+    let inherited = old.map(|old| &old.backup).or_else(|| protection?.default.as_ref());
+    let mut policy = StackPolicy {
+        replicates: request.replicate.or_else(|| Some(old?.replicates)).unwrap_or(true),
+        backup: merged(request.backup, inherited),
+        ..old.cloned().unwrap_or_default()
+    };
+    let names = |words: &[String]| -> Result<BTreeSet<String>, ControlError> {
+        let mut all = BTreeSet::new();
+        for word in words {
+            let found = plan::resolve(state, stack, word);
+            if found.is_empty() {
+                return Err(ControlError::BadRequest(format!(
+                    "stack {stack} has no mount `{word}`: expected a volume name, a bind source or a \
+                     path in a container"
+                )));
+            }
+            all.extend(found);
+        }
+        Ok(all)
+    };
+    let (excluded, caches) = (names(&request.exclude)?, names(&request.caches)?);
+    let included = names(&request.include)?;
+    let repeated = &(&excluded & &caches) | &(&included & &(&excluded | &caches));
+    if let Some(name) = repeated.first() {
+        return Err(ControlError::BadRequest(format!(
+            "{name} is named by more than one of --exclude, --cache and --include"
+        )));
+    }
+    for name in excluded.iter().chain(&caches) {
+        let volumes = || state.volumes().named(name);
+        if volumes().any(|volume| volume.replication.is_some()) {
+            return Err(ControlError::Conflict(format!(
+                "{name} is replicated: run `bramble stack unprotect {stack}` or `bramble volume \
+                 replicate {name} --replicas 1` first"
+            )));
+        }
+        let is_foreign =
+            |volume| state.services_using(volume).iter().any(|it| it.spec.stack() != Some(stack));
+        if caches.contains(name) && volumes().any(is_foreign) {
+            return Err(ControlError::Conflict(format!(
+                "{name} cannot be a cache: another application uses it"
+            )));
+        }
+    }
+    let changed = &(&excluded | &caches) | &included;
+    policy.excluded = &(&policy.excluded - &changed) | &excluded;
+    policy.caches = &(&policy.caches - &changed) | &caches;
+    Ok(policy)
+}
+
+fn facts(survey: Survey) -> Facts {
+    let mut facts = Facts::default();
+    for (node, report) in survey.reports {
+        facts.free.insert(node, report.free);
+        for (name, (bytes, is_file)) in report.sizes {
+            facts.files.extend(is_file.then(|| (node, name.clone())));
+            facts.sizes.insert((node, name), bytes);
+        }
+    }
+    facts
+}
+
+fn describe(state: &ClusterState, plan: &Plan, facts: &Facts) -> ProtectionPlan {
+    let items = plan.items.iter().map(|item| {
+        let (action, size) = match item.action {
+            Action::Replicate(size) => ("replicate", size),
+            Action::Replicated => ("replicated", 0),
+            Action::BackUp(_) => ("backup", 0),
+            Action::Exclude => ("exclude", 0),
+            Action::Cache => ("cache", 0),
+        };
+        let node = state.node(item.node).map(|node| node.description.hostname.clone());
+        let (name, action, bytes) = (item.name.clone(), action.to_owned(), item.bytes);
+        PlannedData { name, node: node.unwrap_or_default(), action, bytes, size }
+    });
+    let items = Vec::from_iter(items);
+    let converted = || items.iter().filter(|item| item.size > 0);
+    let copied = converted().map(|item| item.bytes).reduce(u64::saturating_add);
+    let (schedule, target) = plan.backup.clone().unwrap_or_default();
+    let is_kept = |item: &&plan::Item| !matches!(item.action, Action::Exclude | Action::Cache);
+    let silent =
+        plan.items.iter().filter(is_kept).find(|item| !facts.free.contains_key(&item.node));
+    let refusal = if let Some(item) = silent {
+        format!("{} is on {}, which does not respond", item.name, state.hostname(item.node))
+    } else if let Some((node, bytes)) = plan.shortage {
+        format!(
+            "{} needs {} MiB more free space: free it, leave media out with --exclude, or use \
+             --no-replication",
+            state.hostname(node),
+            bytes.div_ceil(1 << 20)
+        )
+    } else if plan.backup.is_none() && plan.items.iter().any(|item| is_kept(&item)) {
+        "no other node can hold the backups: name a disk or share with --to".to_owned()
+    } else {
+        String::new()
+    };
+    ProtectionPlan {
+        second_node: plan.policy.second.map(|node| state.hostname(node)).unwrap_or_default(),
+        replication_unavailable: plan.unavailable.clone().unwrap_or_default(),
+        schedule,
+        target,
+        downtime_seconds: copied.map_or(0, |bytes| RESTART_SECONDS + bytes / COPY_BYTES_PER_SECOND),
+        sync_seconds: converted().map(|item| item.size / SYNC_BYTES_PER_SECOND).sum(),
+        ties: plan.ties.clone(),
+        refusal,
+        items,
+    }
+}

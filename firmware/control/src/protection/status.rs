@@ -1,0 +1,135 @@
+//! What the loss of a node would cost each application. Only copies that are in sync, and backups
+//! that a node lists now, count.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use bramble_api_types::protection::{
+    ApplicationStatus, BackupSettings, DataStatus, ProtectionStatus,
+};
+use bramble_cluster::{BackupPolicy, ClusterState, ServiceMode, StackPolicy, Volume};
+use bramble_planner::{
+    backup::protection::Loss,
+    health::Condition,
+    protection::{applications, members},
+};
+
+use crate::{Control, ControlError, backups::protection::Protection, rehearsal, volumes::listing};
+
+/// The cost of a loss, from best to worst.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Cost {
+    Nothing,
+    /// The time of the backup, oldest last.
+    SinceBackup(std::cmp::Reverse<String>),
+    Everything,
+}
+
+/// Describes all applications that have data or a policy. Runs on the leader.
+pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlError> {
+    let (verdicts, backups) =
+        tokio::join!(rehearsal::survival(control), Protection::survey(control));
+    let (verdicts, state) = (verdicts?, control.cluster.state());
+    let (protection, map) =
+        (state.protection().cloned().unwrap_or_default(), control.node.network_map());
+    let mut all = applications(&state);
+    for stack in protection.stacks.keys().filter(|stack| state.services_of(stack).next().is_some())
+    {
+        all.entry(stack).or_default();
+    }
+    let cost_of = |volume: &Volume| {
+        let (name, host) = (&volume.copy.name, &volume.hostname);
+        if volume.replication.is_some() && state.redundancy_gap(volume).is_none() {
+            return (Cost::Nothing, "every volume has two copies".to_owned());
+        }
+        let lost = BTreeSet::from([volume.node]);
+        match backups.surviving(&listing::recorded(&map, volume), Loss::Nodes(&lost)) {
+            Some(found) => (
+                Cost::SinceBackup(std::cmp::Reverse(found.created_at.clone())),
+                format!(
+                    "losing {host} loses the changes to {name} since {:.19}Z, when {} was saved in {}",
+                    found.created_at, found.name, found.location
+                ),
+            ),
+            None => (Cost::Everything, format!("losing {host} loses all of {name}")),
+        }
+    };
+    let applications = all.into_iter().map(|(name, volumes)| {
+        let policy = protection.stacks.get(name);
+        let worst = volumes.iter().map(|volume| cost_of(volume)).max();
+        let (cost, message) =
+            worst.unwrap_or_else(|| (Cost::Nothing, "it keeps no data on a node".to_owned()));
+        let ids = Vec::from_iter(members(&state, name).map(|service| service.id.to_string()));
+        let own = || verdicts.iter().filter(|verdict| ids.contains(&verdict.service));
+        let obstacle = own().find(|verdict| verdict.verdict != "survives");
+        ApplicationStatus {
+            name: name.to_owned(),
+            is_protected: policy.is_some(),
+            fails_over: cost == Cost::Nothing && obstacle.is_none() && own().next().is_some(),
+            loss: match cost {
+                Cost::Nothing => "nothing",
+                Cost::SinceBackup(_) => "since_backup",
+                Cost::Everything => "everything",
+            }
+            .to_owned(),
+            message,
+            obstacle: obstacle.map(|verdict| verdict.reason.clone()).unwrap_or_default(),
+            is_running: is_running(&state, name),
+            volumes: volumes
+                .iter()
+                .map(|volume| describe(&state, policy, volume))
+                .chain(imports(&state, name))
+                .collect(),
+        }
+    });
+    let applications = applications.collect();
+    let default =
+        protection.default.clone().map(|BackupPolicy { schedule, time_zone, target, keep }| {
+            BackupSettings { schedule: Some(schedule), time_zone, target, keep }
+        });
+    Ok(ProtectionStatus { default, applications })
+}
+
+fn is_running(state: &ClusterState, application: &str) -> bool {
+    members(state, application).all(|service| match service.spec.mode {
+        ServiceMode::Replicated { replicas } if !service.is_stopped => {
+            let running = state.tasks_of(service.id).filter(|task| state.runs(task));
+            u32::try_from(running.count()).is_ok_and(|count| count >= replicas)
+        }
+        _ => true,
+    })
+}
+
+fn describe(state: &ClusterState, policy: Option<&StackPolicy>, volume: &Volume) -> DataStatus {
+    let name = volume.copy.name.clone();
+    let (status, reason) = match Condition::of(state, volume) {
+        Some((Condition::Healthy, _)) => ("redundant", String::new()),
+        Some((Condition::Syncing, _)) => ("syncing", String::new()),
+        Some((Condition::Degraded | Condition::Unavailable, text)) => ("degraded", text),
+        Some(_) => ("converting", String::new()),
+        None if policy.is_some_and(|policy| policy.excluded.contains(&name)) => {
+            ("excluded", String::new())
+        }
+        None if policy.is_none_or(|policy| !policy.replicates) => ("plain", String::new()),
+        None => match state.volume_outage(volume).or_else(|| state.protection_obstacle(volume)) {
+            Some(reason) => ("plain", reason),
+            None => ("converting", String::new()),
+        },
+    };
+    DataStatus { name, node: volume.hostname.clone(), state: status.to_owned(), reason }
+}
+
+/// The imports of an application's read-only bind mounts, which are not in the catalog.
+fn imports(state: &ClusterState, application: &str) -> Vec<DataStatus> {
+    let paths =
+        BTreeSet::from_iter(members(state, application).flat_map(|it| it.spec.task.bound_paths()));
+    let all = state.protection().into_iter().flat_map(|protection| &protection.imports);
+    let own = all
+        .filter(|(path, _)| paths.contains(*path) && state.volumes().named(path).next().is_none());
+    let described = own.map(|(path, import)| DataStatus {
+        name: path.clone(),
+        node: state.hostname(import.node),
+        state: if import.error.is_empty() { "converting" } else { "plain" }.to_owned(),
+        reason: import.error.clone(),
+    });
+    described.collect()
+}

@@ -1,0 +1,53 @@
+//! One command protects a stack whose Compose file knows nothing of replication.
+
+use std::fs;
+
+use super::super::{cluster::Cluster, ledger, workload::service};
+use crate::dice::fresh_seed;
+
+/// The ledger writes its rows to all three mounts in turn.
+fn deploy(cluster: &Cluster) {
+    let service = service("data:/data', './uploads:/uploads', '/opt/app:/conf", ledger::COMMAND);
+    cluster.deploy("app", &format!("services:\n  db:\n{service}volumes: {{data: {{}}}}\n"));
+}
+
+#[test]
+fn a_protected_stack_survives_a_power_cut_a_handover_and_the_end_of_its_policy() {
+    let mut cluster = Cluster::start(fresh_seed());
+    cluster.ledger.state().is_spread = true;
+    fs::create_dir(cluster.segment.folder().join("uploads")).expect("a directory");
+    deploy(&cluster);
+    cluster.wait("rows are written", || cluster.rows() >= 20);
+    let status = |cluster: &Cluster| {
+        cluster.bramble("protection ls --format {{.Name}}:{{.FailsOver}}:{{.Loss}}")
+    };
+    assert_eq!(status(&cluster).trim(), "app:no:everything");
+
+    let tasks = cluster.ledger.state().tasks;
+    let output = cluster.bramble("stack protect --yes app");
+    println!("{output}");
+    assert!(output.contains("Failover: yes"));
+    let primary = cluster.settle();
+    assert_eq!(cluster.ledger.state().tasks, tasks + 1, "the stack stops once");
+    cluster.audit();
+    assert_eq!(status(&cluster).trim(), "app:yes:nothing");
+
+    println!("cutting the power of board{primary}");
+    cluster.cut_power(primary);
+    assert!(cluster.continues_on(cluster.other(primary)));
+    cluster.audit();
+    assert_eq!(status(&cluster).trim().split(':').nth(1), Some("no"));
+    cluster.repair();
+    cluster.settle();
+
+    deploy(&cluster);
+    println!("{}", cluster.bramble("stack test-failover app"));
+    assert_eq!(cluster.settle(), primary);
+    cluster.audit();
+
+    println!("{}", cluster.bramble("stack unprotect app"));
+    deploy(&cluster);
+    cluster.wait_for_write();
+    cluster.audit();
+    super::expect_no_copies(&cluster);
+}

@@ -1,0 +1,92 @@
+//! Policies that back up applications. The emulated boards test their replication.
+
+use crate::project::Project;
+
+fn stack(volumes: &[&str]) -> String {
+    let each = |format: fn(&str) -> String| {
+        Vec::from_iter(volumes.iter().map(|name| format(name))).join(", ")
+    };
+    let (mounts, definitions) =
+        (each(|name| format!("'{name}:/{name}'")), each(|name| format!("{name}: {{}}")));
+    format!(
+        "services:
+  db:
+    image: busybox
+    command: sh -c 'for it in {}; do test -e /$$it/file || echo $$it > /$$it/file; done; sleep 1d'
+    stop_grace_period: 1s
+    volumes: [{mounts}]
+    deploy: {{placement: {{constraints: [node.hostname==board2]}}}}
+volumes: {{{definitions}}}",
+        volumes.join(" ")
+    )
+}
+
+fn deploy(project: &Project, name: &str, volumes: &[&str]) {
+    project.write("compose.yml", &stack(volumes));
+    project.run(&format!("bramble stack deploy -c compose.yml {name}"));
+}
+
+fn loss(project: &Project, name: &str) -> String {
+    let list = "bramble protection ls --format '{{.Name}}: {{.Loss}}'";
+    project.run(&format!("{list} | sed -n 's/^{name}: //p'"))
+}
+
+/// The volumes in a stack's newest backup.
+fn saved(project: &Project, name: &str) -> String {
+    let backup = project.run(&format!("bramble stack backups {name} -q | head -1"));
+    let file = format!("../1/data/volumes/backups/data/{backup}.stack.json");
+    let manifest: serde_json::Value =
+        serde_json::from_str(&project.run(&format!("cat {file}"))).unwrap();
+    let volumes = manifest["Contents"]["Volumes"].as_array().unwrap().iter();
+    Vec::from_iter(volumes.map(|volume| volume["Name"].as_str().unwrap())).join(" ")
+}
+
+#[test]
+fn a_policy_outlasts_edits_and_rollbacks_and_its_backup_restores_the_stack() {
+    let project = Project::new(2);
+    deploy(&project, "shop", &["media", "rows"]);
+    assert_eq!(loss(&project, "shop"), "everything");
+    project.refused("bramble stack protect nothing", "not found");
+    project.refused("bramble stack protect shop --exclude typo", "has no mount `typo`");
+    project.refused("bramble stack protect shop --schedule never", "never");
+    project.refused("bramble stack protect shop --to board9/backups:", "board9 not found");
+    project.refused("bramble protection enable --to board9/backups:", "board9 not found");
+    project.refused("bramble stack protect shop --cache rows --exclude /rows", "more than one");
+    let plan = project.run("bramble stack protect shop --no-replication --dry-run");
+    assert!(plan.contains("board1/backups:") && plan.contains("only backups"), "{plan}");
+    project.refused("bramble stack unprotect shop", "is not protected");
+
+    project.run("bramble stack protect shop --no-replication --exclude /media");
+    assert_eq!(saved(&project, "shop"), "shop_rows");
+    assert_eq!(loss(&project, "shop"), "everything", "the media have no backup");
+    project.refused("bramble stack test-failover shop", "one copy");
+    project.run("bramble stack protect shop --include media");
+    assert_eq!(loss(&project, "shop"), "since backup");
+
+    deploy(&project, "shop", &["media", "photos", "rows"]);
+    project.run("bramble stack backup shop");
+    assert_eq!(saved(&project, "shop"), "shop_media shop_photos shop_rows");
+    project.run("bramble stack rollback shop");
+    let backup = project.run("bramble stack backup shop");
+    project.run("echo damaged > ../2/data/volumes/shop_rows/data/file");
+    project.run(&format!("bramble stack restore --overwrite shop --backup {backup}"));
+    assert_eq!(project.run("cat ../2/data/volumes/shop_rows/data/file"), "rows");
+
+    project.run("bramble stack unprotect shop");
+    project.refused("bramble stack backup shop", "--to");
+}
+
+#[test]
+fn one_setting_backs_up_present_and_later_applications() {
+    let project = Project::new(2);
+    deploy(&project, "first", &["rows"]);
+    project.run("bramble protection enable");
+    deploy(&project, "second", &["rows"]);
+    for name in ["first", "second"] {
+        project.lab.wait("it has a backup", || loss(&project, name) == "since backup");
+        assert_eq!(saved(&project, name), format!("{name}_rows"));
+    }
+    project.run("bramble protection disable");
+    project.refused("bramble stack backup first", "--to");
+    project.run("ls ../1/data/volumes/backups/data/first*.stack.json");
+}
