@@ -173,7 +173,7 @@ function ImageList({ images, reload }) {
     </details>`}
   </div>`;
   /** @type {(image: Image) => View} */
-  const removeButton = (image) => image.IsUnused && html`<${Button} kind="ghost" small icon="trash-2"
+  const removeButton = (image) => image.IsUnused && html`<${Button} changes kind="ghost" small icon="trash-2"
     label="Remove ${image.name}" onClick=${() => confirmRemoval(image).finally(reload)} />`;
   const columns = [
     { title: 'Image', cell: name, sort: (image) => image.name },
@@ -203,10 +203,10 @@ export default function ImagesPage() {
   };
   return html`
     <${PageHeader} title="Images" subtitle="Any node can run an image that another one holds">
-      <${Button} icon="trash-2" disabled=${!resource.data?.some((image) => image.IsUnused)}
+      <${Button} changes icon="trash-2" disabled=${!resource.data?.some((image) => image.IsUnused)}
         onClick=${() => setShown({ dialog: PruneDialog })}>Remove unused<//>
-      <${Button} icon="upload" onClick=${() => setShown({ dialog: UploadDialog })}>Upload image<//>
-      <${Button} kind="primary" icon="download" onClick=${() => setShown({ dialog: PullDialog })}>Pull image<//>
+      <${Button} changes icon="upload" onClick=${() => setShown({ dialog: UploadDialog })}>Upload image<//>
+      <${Button} changes kind="primary" icon="download" onClick=${() => setShown({ dialog: PullDialog })}>Pull image<//>
     <//>
     <${Resource} of=${resource}>${(images) => html`<${ImageList} images=${images} reload=${resource.reload} />`}<//>
     ${shown && html`<${shown.dialog} images=${resource.data} onClose=${close} />`}`;

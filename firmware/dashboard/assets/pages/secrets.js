@@ -56,7 +56,8 @@ function EntryList({ kind, entries, open, reload }) {
   const [search, setSearch] = useState('');
   /** @type {(entry: Entry) => View} */
   const menu = (entry) => !entry.manager && html`<${Menu} label="Actions for ${entry.Spec.Name}" items=${[
-    kind === 'config' && { label: 'View', icon: 'eye', onSelect: () => open({ dialog: ConfigDialog, entry }) },
+    kind === 'config'
+      && { label: 'View', icon: 'eye', reads: true, onSelect: () => open({ dialog: ConfigDialog, entry }) },
     { label: 'Update', icon: 'pencil', onSelect: () => open({ dialog: EditDialog, entry }) },
     {
       label: entry.users.length > 0 ? 'Remove (in use)' : 'Remove',
@@ -97,7 +98,7 @@ export default function SecretsPage({ path }) {
   };
   return html`
     <${PageHeader} title="Secrets" subtitle="Passwords, keys and configuration files for your services">
-      <${Button} kind="primary" icon="plus" onClick=${() => setShown({ dialog: EditDialog })}>New ${kind}<//>
+      <${Button} changes kind="primary" icon="plus" onClick=${() => setShown({ dialog: EditDialog })}>New ${kind}<//>
     <//>
     <${Tabs} label="Secrets and configs" current=${kind} tabs=${[
       { id: 'secret', label: 'Secrets', href: '#/secrets' },

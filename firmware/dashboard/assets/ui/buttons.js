@@ -1,13 +1,16 @@
 // Buttons and menus.
 
+import { mayChange } from '../lib/access.js';
 import { useLayoutEffect, useRef, useState } from '../vendor/hooks.mjs';
 import { classes, html, Icon } from './html.js';
 import { reportingErrors, toast } from './toasts.js';
 
 /** @import {View} from '../lib/types.js' */
 /**
+ * A read-only session can select only links, and items that merely `read`.
  * @typedef {{
  *   label: string, icon?: string, onSelect?: () => unknown, href?: string, danger?: boolean, disabled?: boolean,
+ *   reads?: boolean,
  * }} MenuItem
  */
 
@@ -15,13 +18,14 @@ const MENU_GAP = 6;
 
 /**
  * A button, or a link that looks like one. It is busy while `onClick` runs, and shows a failure as a toast.
- * `label` names a button that has only an icon.
+ * `label` names a button that has only an icon. One that `changes` something is disabled in a read-only session.
  * @type {(props: {
  *   kind?: 'primary' | 'danger' | 'ghost', icon?: string, small?: boolean, href?: string, disabled?: boolean,
- *   busy?: boolean, label?: string, onClick?: (event: MouseEvent) => unknown, children?: View,
+ *   changes?: boolean, busy?: boolean, label?: string, onClick?: (event: MouseEvent) => unknown, children?: View,
  * }) => View}
  */
-export function Button({ kind, icon, small, href, disabled, busy, label, onClick, children, ...attributes }) {
+export function Button({ kind, icon, small, href, disabled, changes, busy, label, onClick, children, ...attributes }) {
+  disabled ||= changes && !mayChange();
   const [isRunning, setRunning] = useState(false);
   const isBusy = busy || isRunning;
   const shared = {
@@ -114,7 +118,8 @@ function MenuList({ label, anchor, items, onClose }) {
   return html`<div class="menu" popover="manual" role="menu" tabindex="-1" aria-label=${label} ref=${element}
     onKeyDown=${onKeyDown}>
     ${items.map((item) => html`<button key=${item.label} type="button" role="menuitem" tabindex="-1"
-      class=${classes(item.danger && 'text-bad')} disabled=${item.disabled} onClick=${() => close(item)}>
+      class=${classes(item.danger && 'text-bad')} disabled=${item.disabled || !(item.reads || item.href || mayChange())}
+      onClick=${() => close(item)}>
       ${item.icon && html`<${Icon} name=${item.icon} />`}${item.label}
     </button>`)}
   </div>`;

@@ -57,7 +57,7 @@ export function Problems({ problems }) {
 /** @type {() => View} */
 export function PendingNodes() {
   return pendingNodes().map(({ id, name, address, is_admitted }) => {
-    const approve = html`<${Button} small kind="primary" busy=${is_admitted}
+    const approve = html`<${Button} changes small kind="primary" busy=${is_admitted}
       onClick=${() => post(url`/bramble/applicants/${id}/admit`)}>
       ${is_admitted ? 'Joining…' : `Approve ${name}`}
     <//>`;

@@ -95,8 +95,8 @@ export function NodeActions({ node, isAppliance }) {
     ${node.state === 'ready' && html`
       <${Button} icon="unplug" onClick=${() => setOperation('rehearse')}>Rehearse failure<//>`}
     ${node.role !== 'witness' && (node.availability === 'active'
-      ? html`<${Button} icon="log-out" onClick=${() => setOperation('drain')}>Drain<//>`
-      : html`<${Button} kind="primary" icon="play" onClick=${activate}>Activate<//>`)}
+      ? html`<${Button} changes icon="log-out" onClick=${() => setOperation('drain')}>Drain<//>`
+      : html`<${Button} changes kind="primary" icon="play" onClick=${activate}>Activate<//>`)}
     ${isServing(node) && html`<${Menu} label=${`Actions for ${node.name}`} items=${items} />`}
     ${operation && html`<${OperationDialog} node=${node} operation=${operation} onClose=${() => setOperation('')} />`}`;
 }

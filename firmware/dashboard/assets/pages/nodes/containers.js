@@ -59,7 +59,7 @@ export function Containers({ node }) {
       title: 'Actions',
       actions: true,
       cell: (it) => html`<${Menu} label=${`Actions for ${nameOf(it)}`} items=${[
-        { label: 'Show log', onSelect: () => setOpened(it) },
+        { label: 'Show log', reads: true, onSelect: () => setOpened(it) },
         ['created', 'exited'].includes(it.State)
           ? { label: 'Start', onSelect: () => run(it, 'start') }
           : { label: 'Stop', danger: true, onSelect: () => stop(it) },

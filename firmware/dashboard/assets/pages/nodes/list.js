@@ -63,7 +63,7 @@ export function NodeList({ tab }) {
   const items = [{ label: 'Download diagnostics', icon: 'download', onSelect: () => downloadDiagnostics(all) }];
   return html`
     <${PageHeader} title="Nodes" subtitle=${`${ready} of ${count(all.length, 'node')} online`}>
-      <${Button} kind="primary" icon="plus" onClick=${() => setAdding(true)}>Add node<//>
+      <${Button} changes kind="primary" icon="plus" onClick=${() => setAdding(true)}>Add node<//>
       <${Menu} label="Actions for all nodes" items=${items} />
     <//>
     <${PendingNodes} />

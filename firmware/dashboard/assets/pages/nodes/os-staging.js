@@ -1,5 +1,6 @@
 // Writes an OS update to the inactive slots of nodes, from a file or from the offered download.
 
+import { mayChange } from '../../lib/access.js';
 import { jsonLines, request, upload, url } from '../../lib/api.js';
 import { count } from '../../lib/format.js';
 import { useLeaveGuard } from '../../lib/router.js';
@@ -77,7 +78,7 @@ export function Staging({ nodes, offers, onChange, onBusy }) {
   return html`<${Card} title="Stage an update"
     description="Each selected node verifies the update and writes it to its spare slot. Nothing reboots yet.">
     <${Form} submit=${version && !file ? `Download and stage ${version}` : 'Upload and stage'} onSubmit=${stageAll}
-      disabled=${targets.length === 0}>
+      disabled=${targets.length === 0 || !mayChange()}>
       ${version && html`<${Notice} title=${`Version ${version} is available for ${count(offered.length, 'node')}`} />`}
       <${FileField} label="Update file" accept=".bup" hint="A signed .bup file for these boards."
         disabled=${progress !== null} onChange=${([chosen]) => setFile(chosen)} />

@@ -65,7 +65,7 @@ function Rollout({ rollout, rows, onChange }) {
     run: () => post('/bramble/os/rollout/cancel').then(onChange),
   });
   const actions = html`<${Badge} ...${STATES[state]} />
-    ${state === 'running' && html`<${Button} small onClick=${cancel}>Cancel rollout<//>`}`;
+    ${state === 'running' && html`<${Button} changes small onClick=${cancel}>Cancel rollout<//>`}`;
   return html`<${Card} title=${`Rollout of ${version}`} actions=${actions}>
     ${isActive(rollout) && html`
       <${Progress} label="Updated nodes" value=${done.length / ids.length} detail="${done.length} of ${ids.length}" />`}
@@ -104,7 +104,8 @@ function Versions({ rows, rollout, offers, onChange }) {
     { title: 'Status', cell: describe },
   ];
   const actions = staged.map((version) => html`
-    <${Button} kind="primary" disabled=${isStaging} onClick=${() => startRollout(version, selected).then(onChange)}>
+    <${Button} changes kind="primary" disabled=${isStaging}
+      onClick=${() => startRollout(version, selected).then(onChange)}>
       Roll out ${version}
     <//>`);
   // A node that is busy writing may miss a status request, which must not end its upload.

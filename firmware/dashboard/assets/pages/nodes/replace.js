@@ -75,7 +75,7 @@ async function remove(node) {
 
 /** @param {{node: Node}} props @returns {View} */
 function Removal({ node }) {
-  return html`<${Button} kind="danger" icon="trash-2" onClick=${() => remove(node)}>Remove node<//>`;
+  return html`<${Button} changes kind="danger" icon="trash-2" onClick=${() => remove(node)}>Remove node<//>`;
 }
 
 /** @param {{node: Node}} props @returns {View} */

@@ -39,7 +39,7 @@ function LabelTransfer({ node, specs, onChange }) {
     <${SelectField} inline label="Copy to" value=${target?.id ?? ''} onChange=${setChoice} options=${options} />
     ${changes.length === 0
       ? html`<${Badge} tone="good" label="Copied" />`
-      : html`<${Button} disabled=${!target} onClick=${() => target && copy(target)}>Copy labels<//>`}
+      : html`<${Button} changes disabled=${!target} onClick=${() => target && copy(target)}>Copy labels<//>`}
   </div>`;
 }
 

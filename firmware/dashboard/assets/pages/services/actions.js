@@ -110,18 +110,18 @@ async function remove(service) {
 /** @param {{service: Service}} props @returns {View} */
 export function ServiceActions({ service }) {
   const [dialog, setDialog] = useState('');
-  const restartButton = html`<${Button} icon="rotate-cw" onClick=${() => restart(service)}>Restart<//>`;
+  const restartButton = html`<${Button} changes icon="rotate-cw" onClick=${() => restart(service)}>Restart<//>`;
   if (service.is_proxy) return html`<${Tag}>Managed by Bramble<//>${restartButton}`;
   const items = [
     { label: 'Update image', icon: 'package', onSelect: () => setDialog('image') },
     { label: 'Roll back', icon: 'undo-2', disabled: !service.can_roll_back, onSelect: () => rollBack(service) },
     { label: 'Remove', icon: 'trash-2', danger: true, onSelect: () => remove(service) },
   ];
-  const scaleButton = html`<${Button} icon="copy-plus" onClick=${() => setDialog('scale')}>Scale<//>`;
+  const scaleButton = html`<${Button} changes icon="copy-plus" onClick=${() => setDialog('scale')}>Scale<//>`;
   // Neither scaling nor a restart starts the tasks of a stopped stack.
   return html`
     ${service.is_stopped
-      ? html`<${Button} icon="play" onClick=${() => startStack(service.stack ?? '')}>Start stack<//>`
+      ? html`<${Button} changes icon="play" onClick=${() => startStack(service.stack ?? '')}>Start stack<//>`
       : [service.mode === 'replicated' && scaleButton, restartButton]}
     <${Menu} label=${`Actions for ${service.name}`} items=${items} />
     ${dialog === 'scale' && html`<${ScaleDialog} service=${service} onClose=${() => setDialog('')} />`}

@@ -20,7 +20,8 @@ export function TerminalTab({ service }) {
   const options = running.map((it) => ({ value: it.id, label: `${taskName(it)} on ${node(it.board)?.name}` }));
   const actions = task && html`
     <${SelectField} inline label="Task" value=${task.id} onChange=${setChoice} options=${options} />
-    <${Button} kind="primary" icon="terminal" onClick=${() => setOpened({ task, key: Date.now() })}>Open a shell<//>`;
+    <${Button} changes kind="primary" icon="terminal"
+      onClick=${() => setOpened({ task, key: Date.now() })}>Open a shell<//>`;
   return html`<${Card} title=${opened ? `Shell in ${taskName(opened.task)}` : 'Shell'} actions=${actions}>
     ${opened
       ? html`<div class="column"><${LazyTerminal} key=${opened.key} task=${opened.task} /></div>`

@@ -102,11 +102,12 @@ function Sessions({ sessions, ownId, onSaved }) {
     {
       title: 'Actions',
       actions: true,
-      cell: (it) => html`<${Button} small onClick=${() => (it.id === ownId ? signOut() : end([it]))}>Sign out<//>`,
+      cell: (it) => html`<${Button} changes small
+        onClick=${() => (it.id === ownId ? signOut() : end([it]))}>Sign out<//>`,
     },
   ];
   return html`<${Card} flush title="Sessions" description="A browser stays signed in for 30 days."
-    actions=${others.length > 1 && html`<${Button} onClick=${() => end(others)}>Sign out all others<//>`}>
+    actions=${others.length > 1 && html`<${Button} changes onClick=${() => end(others)}>Sign out all others<//>`}>
     <${Table} label="Sessions" rows=${[...sessions.filter(({ id }) => id === ownId), ...others]}
       rowKey=${({ id }) => id} columns=${columns} />
   <//>`;

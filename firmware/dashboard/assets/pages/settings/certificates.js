@@ -46,7 +46,7 @@ export function Certificates({ certificates, onSaved }) {
     {
       title: 'Actions',
       actions: true,
-      cell: (it) => html`<${Button} small disabled=${it.Ordering} onClick=${() => renew(it.Name)}>
+      cell: (it) => html`<${Button} changes small disabled=${it.Ordering} onClick=${() => renew(it.Name)}>
         ${it.Expires ? 'Renew' : 'Retry'}
       <//>`,
     },

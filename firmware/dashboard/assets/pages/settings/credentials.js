@@ -54,7 +54,11 @@ export function Credentials({ credentials, port, onSaved }) {
       title: 'Expires',
       cell: (it) => (it.has_expired ? html`<${Badge} tone="warning" label="Expired" />` : date(it.expires_at)),
     },
-    { title: 'Actions', actions: true, cell: (it) => html`<${Button} small onClick=${() => revoke(it)}>Revoke<//>` },
+    {
+      title: 'Actions',
+      actions: true,
+      cell: (it) => html`<${Button} changes small onClick=${() => revoke(it)}>Revoke<//>`,
+    },
   ];
   const create = html`<${DialogButton} dialog=${CreateDialog} icon="plus" port=${port} onSaved=${onSaved}>
     Create credentials

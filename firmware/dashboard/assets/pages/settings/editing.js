@@ -13,7 +13,7 @@ import { Button, html, useState } from '../../ui.js';
 export function DialogButton({ dialog, kind, icon, children, ...props }) {
   const [isOpen, setOpen] = useState(false);
   return html`
-    <${Button} kind=${kind} icon=${icon} onClick=${() => setOpen(true)}>${children}<//>
+    <${Button} changes kind=${kind} icon=${icon} onClick=${() => setOpen(true)}>${children}<//>
     ${isOpen && html`<${dialog} ...${props} onClose=${() => setOpen(false)} />`}`;
 }
 

@@ -71,7 +71,7 @@ function FloatingIp({ address, onSaved }) {
       <${DialogButton} dialog=${FloatingIpDialog} current=${address} onSaved=${onSaved}>
         ${address ? 'Change address' : 'Set address'}
       <//>
-      ${address && html`<${Button} kind="danger" onClick=${remove}>Remove<//>`}
+      ${address && html`<${Button} changes kind="danger" onClick=${remove}>Remove<//>`}
     </div>
   <//>`;
 }

@@ -59,9 +59,9 @@ export function StackPage({ name, tab }) {
     <${PageHeader} title=${name} parents=${PARENTS} status=${stackStatus(name)}
       subtitle=${count(services.length, 'service') + (stack.revision ? ` · revision ${stack.revision}` : '')}>
       ${stack.is_stopped
-        ? html`<${Button} icon="play" onClick=${() => startStack(name)}>Start<//>`
-        : html`<${Button} icon="square" onClick=${() => stopStack(name)}>Stop<//>`}
-      <${Button} kind="primary" icon="pencil" href=${href('stacks', name, 'edit')}>Edit<//>
+        ? html`<${Button} changes icon="play" onClick=${() => startStack(name)}>Start<//>`
+        : html`<${Button} changes icon="square" onClick=${() => stopStack(name)}>Stop<//>`}
+      <${Button} changes kind="primary" icon="pencil" href=${href('stacks', name, 'edit')}>Edit<//>
       <${Menu} label=${`Actions for ${name}`} items=${[remove]} />
     <//>
     ${rollout && html`<${RolloutProgress} key=${rollout.since} rollout=${rollout} onRollBack=${planRollback} />`}

@@ -111,7 +111,7 @@ function Editor({ stack, start }) {
     <${PageHeader} title=${stack ? `Edit ${stack}` : 'New stack'} subtitle=${subtitle}
       parents=${stack ? [STACKS, back] : [STACKS]}>
       <${Button} href=${back.href}>Cancel<//>
-      <${Button} kind="primary" onClick=${review}>Review changes<//>
+      <${Button} changes kind="primary" onClick=${review}>Review changes<//>
     <//>
     ${start.notice && html`<${Notice} title="The cluster does not have this stack's files">
       ${start.notice} Add the complete Compose file: services that it lacks are removed.

@@ -25,7 +25,8 @@ export function History({ name, onRollBack }) {
   const [viewed, setViewed] = useState(0);
   /** @type {(row: Revision) => View} */
   const actions = ({ Revision: revision, Size }) => Size > 0 && html`
-    ${revision !== current && html`<${Button} small icon="undo-2" onClick=${() => onRollBack(revision)}>Roll back<//>`}
+    ${revision !== current
+      && html`<${Button} changes small icon="undo-2" onClick=${() => onRollBack(revision)}>Roll back<//>`}
     <${Button} small onClick=${() => setViewed(revision)}>View<//>`;
   /** @type {(row: Revision) => View} */
   const title = (row) => html`<span class="strong">Revision ${row.Revision} </span>
@@ -58,7 +59,7 @@ export function RevisionDialog({ name, revision, onClose }) {
     async (signal) => fromSources(await get(url`/bramble/stacks/${name}/export`, { query: { revision }, signal })),
     [revision],
   );
-  const edit = html`<${Button} icon="pencil" href=${`${href('stacks', name, 'edit')}?revision=${revision}`}>
+  const edit = html`<${Button} changes icon="pencil" href=${`${href('stacks', name, 'edit')}?revision=${revision}`}>
     Edit from this revision
   <//>`;
   return html`<${Dialog} wide title=${`Revision ${revision} of ${name}`} onClose=${onClose} actions=${edit}>

@@ -42,7 +42,7 @@ export function StackList() {
   return html`
     <${PageHeader} title="Stacks" subtitle="Applications deployed from Compose files">
       <${SearchField} label="Search stacks" value=${search} onInput=${setSearch} />
-      <${Button} kind="primary" icon="plus" href="#/stacks?new=1">New stack<//>
+      <${Button} changes kind="primary" icon="plus" href="#/stacks?new=1">New stack<//>
     <//>
     <${Card} flush>
       <${Table} label="Stacks" rows=${rows} rowKey=${(stack) => stack.name} columns=${COLUMNS} empty=${empty} />

@@ -66,7 +66,7 @@ function OperationNotice({ operation }) {
   // A rollback operation also watches deployments that turn out not to need one.
   const noun = Kind === 'rollback' ? 'Deployment' : capitalize(Kind);
   const cancel = Kind === 'restore' && !error && Phase !== 'finishing'
-    && html`<${Button} small onClick=${() => post(url`/bramble/operations/${ID}/cancel`)}>Cancel restore<//>`;
+    && html`<${Button} changes small onClick=${() => post(url`/bramble/operations/${ID}/cancel`)}>Cancel restore<//>`;
   const action = State === 'running' ? cancel : html`<${Button} small onClick=${() => dismiss(ID)}>Dismiss<//>`;
   const lines = [...Progress, ...Activity].map((line) => sentence(line.replace(/^warning:/, 'Warning:')));
   return html`<${Notice} tone=${tone} title="${noun} of ${subjectOf(operation)} ${label}" actions=${action}>

@@ -99,7 +99,7 @@ export function RolloutProgress({ rollout, onRollBack }) {
     return html`<${Notice} tone="good" title=${`${label} complete`} actions=${dismiss}>All services are ready.<//>`;
   }
   const rollBack = previous > 0 && previous < revisionOf(stack)
-    && html`<${Button} small icon="undo-2" onClick=${() => onRollBack()}>Roll back<//>`;
+    && html`<${Button} changes small icon="undo-2" onClick=${() => onRollBack()}>Roll back<//>`;
   if (outcome === 'failed') {
     return html`<${Notice} tone="bad" title=${`${label} failed`} actions=${[rollBack, dismiss]}>${details}<//>`;
   }

@@ -34,7 +34,7 @@ export function Updates({ name }) {
   </span>`;
   /** @type {(row: ImageUpdate) => View} */
   const action = (row) => row.State === 'outdated'
-    && html`<${Button} small onClick=${() => install(name, [row])}>Update<//>`;
+    && html`<${Button} changes small onClick=${() => install(name, [row])}>Update<//>`;
   const columns = [
     { title: 'Service', cell: (row) => html`<span class="strong">${row.Service}</span>` },
     { title: 'Image', cell: (row) => html`<span class="mono">${row.Image}</span>` },
@@ -45,7 +45,7 @@ export function Updates({ name }) {
   const actions = html`
     <${Button} small icon="refresh-cw" busy=${updates.isLoading} onClick=${updates.reload}>Check again<//>
     ${outdated.length > 1
-      && html`<${Button} small kind="primary" onClick=${() => install(name, outdated)}>Update all<//>`}`;
+      && html`<${Button} changes small kind="primary" onClick=${() => install(name, outdated)}>Update all<//>`}`;
   return html`<${Card} flush title="Image updates" actions=${actions}
     description="Compares each running image with its tag. To move to another tag, edit the stack.">
     <${Resource} of=${updates}>${(rows) => html`

@@ -18,7 +18,7 @@ export function RestoreAllButton({ volumes, controls }) {
   // A surviving copy of a replicated volume is usually newer than its backup.
   const restorable = volumes.filter((volume) => volume.LatestBackup && !volumeActions(volume, controls).promote);
   return restorable.length > 1 && html`<div>
-    <${Button} kind="primary" onClick=${() => restoreAll(restorable).finally(controls.reload)}>Restore all<//>
+    <${Button} changes kind="primary" onClick=${() => restoreAll(restorable).finally(controls.reload)}>Restore all<//>
   </div>`;
 }
 
@@ -28,7 +28,8 @@ export function LostTable({ volumes, controls }) {
   const buttons = (volume) => {
     const { restore, promote, discard } = volumeActions(volume, controls);
     return html`<div class="row">
-      ${[promote, restore].map((item) => item && html`<${Button} small onClick=${item.onSelect}>${item.label}<//>`)}
+      ${[promote, restore].map((item) => item
+        && html`<${Button} changes small onClick=${item.onSelect}>${item.label}<//>`)}
       <${Menu} label="More ways to recover ${volume.Name}" items=${[discard]} />
     </div>`;
   };

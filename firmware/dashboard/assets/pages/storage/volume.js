@@ -17,7 +17,7 @@ export const PARENTS = [{ label: 'Storage', href: '#/storage' }];
 
 /** @type {(props: {action: import('./actions.js').Action | false, kind?: string}) => View} */
 const ActionButton = ({ action, ...rest }) =>
-  action && html`<${Button} ...${rest} icon=${action.icon} onClick=${action.onSelect}>${action.label}<//>`;
+  action && html`<${Button} changes ...${rest} icon=${action.icon} onClick=${action.onSelect}>${action.label}<//>`;
 
 /** @type {(props: {volume: Volume}) => View} */
 function Notices({ volume }) {
