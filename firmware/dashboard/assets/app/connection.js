@@ -2,6 +2,7 @@
 
 import { count, sentence, urlHost } from '../lib/format.js';
 import { cluster, connection, hasSnapshot, nodes, problems, refusal } from '../lib/live.js';
+import { protectionCaveat } from '../lib/protection.js';
 import { currentHash } from '../lib/router.js';
 import { byUrgency, openProblems, problemStatus } from '../lib/status.js';
 import { Button, html, Notice } from '../ui.js';
@@ -17,7 +18,8 @@ export function clusterStatus() {
   if (!cluster().has_quorum) return { tone: 'bad', label: 'No quorum' };
   const open = openProblems().map(problemStatus).sort(byUrgency);
   if (open.length > 0) return { tone: open[0].tone, label: count(open.length, 'problem') };
-  return problems().length > 0 ? { tone: 'busy', label: 'Starting services' } : { tone: 'good', label: 'No problems' };
+  if (problems().length > 0) return { tone: 'busy', label: 'Starting services' };
+  return protectionCaveat() ?? { tone: 'good', label: 'No problems' };
 }
 
 /** Links to the current page on the other nodes. @type {() => View[]} */

@@ -1,6 +1,8 @@
 // The frame around every page: navigation, the connection banner and the page that the route names.
 
+import { isReadOnly, loadAccess } from '../lib/access.js';
 import { follow, hasSnapshot, isCurrent } from '../lib/live.js';
+import { followProtection } from '../lib/protection.js';
 import { href, route } from '../lib/router.js';
 import { signOut } from '../lib/session.js';
 import Overview from '../pages/overview.js';
@@ -38,6 +40,8 @@ export function start() {
   const root = Object.assign(document.createElement('div'), { id: 'dashboard' });
   document.body.replaceChildren(root);
   follow();
+  followProtection();
+  loadAccess();
   render(html`<${App} />`, root);
 }
 
@@ -54,6 +58,7 @@ function App() {
     <main tabindex="-1">
       <${ConnectionBanner} />
       <div class=${classes('content', !isCurrent() && 'stale')}>
+        ${isReadOnly() && html`<p class="notice neutral">This session is read-only, so it cannot change anything.</p>`}
         ${hasSnapshot() ? html`<${Page} key=${key} ...${route.value} />` : html`<${Loading} label="Connecting…" />`}
       </div>
     </main>

@@ -8,6 +8,7 @@ import { useSurvival } from '../ui/applications.js';
 import { Activity, Ago, Badge, Button, Card, html, NodeMeters, PageHeader } from '../ui.js';
 import { PendingNodes, Problems, Stat } from '../ui.js';
 import { Applications, applications, FirstSteps, NEW_STACK } from './overview/applications.js';
+import { ProtectionNotice } from './overview/protection.js';
 
 /** @import {Node, View} from '../lib/types.js' */
 
@@ -19,11 +20,11 @@ export default function Overview() {
   const total = services().length;
   return html`
     <${PageHeader} title="Overview" subtitle="${count(total, 'service')} on ${count(nodes().length, 'node')}">
-      ${total > 0 && html`<${Button} kind="primary" icon="plus" href=${NEW_STACK}>New stack<//>`}
+      ${total > 0 && html`<${Button} changes kind="primary" icon="plus" href=${NEW_STACK}>New stack<//>`}
     <//>
     <${PendingNodes} />
     <${Problems} problems=${openProblems()} />
-    ${total > 0 && html`<${Summary} />`}
+    ${total > 0 && html`<${ProtectionNotice} /><${Summary} />`}
     <div class="overview">
       <${total > 0 ? Applications : FirstSteps} />
       <div class="column">

@@ -8,13 +8,15 @@ import {
 } from '../ui.js';
 import { StackBackups } from './stacks/backups.js';
 import { useControls, volumeActions } from './storage/actions.js';
+import { AutomaticBackups } from './storage/automatic.js';
 import { BackupTable } from './storage/backups.js';
 import { BackupAge, ReplicationState, Size, Users } from './storage/cells.js';
-import { ClusterBackup, Offsite } from './storage/cluster.js';
+import { ClusterBackup } from './storage/cluster.js';
 import { LostTable, RestoreAllButton, Restores } from './storage/lost.js';
 import {
   backupsStoredIn, displayName, replicationOf, statusOf, usersOf, useStorage, volumeKey,
 } from './storage/model.js';
+import { Offsite } from './storage/offsite.js';
 import { PARENTS, VolumePage } from './storage/volume.js';
 
 /**
@@ -105,7 +107,8 @@ function Lists({ tab, controls }) {
       { id: 'backups', label: 'Backups', href: '#/storage?tab=backups' },
     ]} />
     ${tab === 'backups' ? html`
-      <div class="split"><${ClusterBackup} controls=${controls} /><${Offsite} /></div>
+      <div class="split"><${AutomaticBackups} /><${Offsite} /></div>
+      <${ClusterBackup} controls=${controls} />
       <${StackBackups} />
       <${Card} title="Volume backups" flush actions=${field}>
         <${BackupTable} backups=${backups} controls=${controls} />

@@ -6,6 +6,7 @@ import { services, servicesOf, stacks } from '../../lib/live.js';
 import { href } from '../../lib/router.js';
 import { serviceStatus, stackStatus } from '../../lib/status.js';
 import { Badge, Button, Card, Empty, html, Links, SearchField, Survival, useState } from '../../ui.js';
+import { Loss } from './protection.js';
 
 /** @import {Service, Status, View} from '../../lib/types.js' */
 /** @typedef {{name: string, link: string, detail: string, status: Status, services: Service[]}} Application */
@@ -89,12 +90,15 @@ function ApplicationCard({ name, link, detail, status, services }) {
         : html`<span class="muted">${isIdle ? 'Not running' : 'No published port'}</span>`}
       ${!isIdle && html`<${Survival} services=${services} />`}
     </div>
+    <div class="row between small">
+      <span class="muted">If its node is lost</span><${Loss} name=${name} isStack=${Boolean(services[0].stack)} />
+    </div>
   </li>`;
 }
 
 /** @type {() => View} */
 export function FirstSteps() {
-  const actions = html`<${Button} kind="primary" icon="plus" href=${NEW_STACK}>New stack<//>`;
+  const actions = html`<${Button} changes kind="primary" icon="plus" href=${NEW_STACK}>New stack<//>`;
   return html`<div class="column">
     <${Card}><${Empty} icon="layers" title="Deploy your first application" actions=${actions}>
       Paste the Compose file from an application’s documentation. You see a plan before anything changes.
@@ -102,7 +106,7 @@ export function FirstSteps() {
     <div class="split">
       <${Card} title="Try an example">
         <p class="muted">Start the nginx web server on port 8080 of every node, as a stack named hello.</p>
-        <${Button} icon="play" onClick=${deployExample}>Run the example<//>
+        <${Button} changes icon="play" onClick=${deployExample}>Run the example<//>
       <//>
       <${Card} title="Use your terminal">
         <p class="muted">With client credentials, the docker command on your computer manages this cluster.</p>

@@ -1,14 +1,16 @@
 // Backs up and restores whole stacks, on a stack's page and on the Storage page.
 
-import { get, jsonLines, request, url } from '../../lib/api.js';
+import { get, url } from '../../lib/api.js';
 import { bytes, dateTime, sentence } from '../../lib/format.js';
 import { servicesOf, stacks } from '../../lib/live.js';
+import { reloadProtection } from '../../lib/protection.js';
 import { href, navigate } from '../../lib/router.js';
 import {
   Button, Card, Checkbox, Empty, FormDialog, html, Notice, Progress, Resource, SelectField, Table, Tag, TextField,
   toast, useResource, useState,
 } from '../../ui.js';
 import { backupLocation, isDumpBackup, nodeOptions } from '../storage/model.js';
+import { runStreamed } from '../storage/progress.js';
 import { PresetField } from '../storage/schedule.js';
 import { volumesOf } from './actions.js';
 import { operationStarted } from './operations.js';
@@ -26,23 +28,6 @@ const LOCATION_HINT = 'For example nas:home, pi-2/backups: or /mnt/backups.';
 
 /** @type {(name: string) => boolean} */
 const exists = (name) => stacks().some((stack) => stack.name === name);
-
-/**
- * Sends a request whose response reports progress until it is done.
- * @type {(path: string, options: import('../../lib/api.js').Options, report: (text: string) => void) => Promise<void>}
- */
-async function run(path, options, report) {
-  try {
-    for await (const event of jsonLines(await request(path, { ...options, method: 'POST' }))) {
-      if (event.Error) throw new Error(event.Error);
-      if (event.Done) return;
-      report(sentence(event.Progress ?? ''));
-    }
-    throw new Error('the connection was lost: reload this page to see the result');
-  } finally {
-    report('');
-  }
-}
 
 /**
  * The stack's own targets, then the nodes without its data, then those with it.
@@ -68,7 +53,8 @@ function BackUpDialog({ name, reload, onClose }) {
   const target = chosen ?? targets.data?.[0]?.value ?? '';
   /** @type {() => Promise<void>} */
   const backUp = async () => {
-    await run(url`/bramble/stacks/${name}/backups`, { query: { to: target.trim() } }, setProgress);
+    await runStreamed(url`/bramble/stacks/${name}/backups`, { query: { to: target.trim() } }, setProgress);
+    reloadProtection();
     await reload();
     toast(`Backed up ${name}`);
   };
@@ -95,7 +81,7 @@ function RestoreDialog({ backup, location, onClose }) {
   const restore = async () => {
     const choice = isCopy ? { As: name } : { Overwrite: true, Empty: isEmpty };
     const body = { Backup: Name, Location: location || null, ...choice };
-    await run(url`/bramble/stacks/${stack}/restore`, { body }, setProgress);
+    await runStreamed(url`/bramble/stacks/${stack}/restore`, { body }, setProgress);
     operationStarted();
     navigate(href('stacks', name));
   };
@@ -143,7 +129,7 @@ function BackupTable({ backups, showsStack, onRestore }) {
     : html`<span class="row"><span class="strong">${Stack}</span><${Tag}>Removed<//></span>`;
   /** @type {(backup: StackBackup) => View} */
   const restore = (backup) =>
-    html`<${Button} small icon="archive-restore" onClick=${() => onRestore(backup)}>Restore<//>`;
+    html`<${Button} changes small icon="archive-restore" onClick=${() => onRestore(backup)}>Restore<//>`;
   const columns = [
     showsStack && { title: 'Stack', cell: stack },
     { title: 'Created', cell: (backup) => dateTime(backup.CreatedAt) },
@@ -178,7 +164,7 @@ export function StackBackups({ name }) {
     <${Button} icon="search" onClick=${() => open(LocationDialog, { location, onChange: setLocation })}>
       Search a location
     <//>
-    ${name && html`<${Button} icon="archive" onClick=${() => open(BackUpDialog, { name, reload: list.reload })}>
+    ${name && html`<${Button} changes icon="archive" onClick=${() => open(BackUpDialog, { name, reload: list.reload })}>
       Back up now
     <//>`}`;
   return html`

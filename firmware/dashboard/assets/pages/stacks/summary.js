@@ -3,6 +3,7 @@
 import { get, request, url } from '../../lib/api.js';
 import { imageName } from '../../lib/format.js';
 import { node, problemsOf, servicesOf, tasksOf } from '../../lib/live.js';
+import { protectionOf } from '../../lib/protection.js';
 import { href } from '../../lib/router.js';
 import { replicas, serviceStatus } from '../../lib/status.js';
 import { Activity, Badge, Button, Card, Empty, html, Links, Notice, Resource, Survival, Table } from '../../ui.js';
@@ -13,6 +14,7 @@ import { BackupAge, ReplicationState, Size } from '../storage/cells.js';
 import { displayName, statusOf, volumeKey } from '../storage/model.js';
 import { volumesOf } from './actions.js';
 import { lacksFiles, revisionOf } from './progress.js';
+import { Protection } from './protection.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
@@ -32,7 +34,7 @@ export function Summary({ name, onRollBack }) {
   // A rollback does not help a service that only waits for its node.
   const hasFailed = failing.some((service) => problemsOf(service.id).some((problem) => problem.kind !== 'degraded'));
   const rollBack = onRollBack && hasFailed && revisionOf(name) > 1
-    && html`<${Button} small icon="undo-2" onClick=${() => onRollBack()}>Roll back<//>`;
+    && html`<${Button} changes small icon="undo-2" onClick=${() => onRollBack()}>Roll back<//>`;
   const isRunning = failing.length === 0 && services.some((service) => service.running > 0);
   return html`
     ${failing.length > 0 && html`<${Card} title="Needs attention" actions=${rollBack}><div class="column">
@@ -45,6 +47,7 @@ export function Summary({ name, onRollBack }) {
     <${Card} flush title="Services" actions=${isRunning && html`<${Survival} services=${services} />`}>
       <${ServiceTable} services=${services} />
     <//>
+    <${Protection} name=${name} />
     <${Volumes} name=${name} />
     <${Card} title="Activity"><${Activity} serviceIds=${services.map((service) => service.id)} limit=${6} /><//>`;
 }
@@ -136,7 +139,8 @@ async function lastLines(task, signal) {
 function Volumes({ name }) {
   // A volume is created, and receives its files, when a task starts.
   const version = servicesOf(name).map((service) => `${service.running} ${service.update?.state}`).join();
-  const volumes = useRefreshed((signal) => volumesOf(name, signal), version);
+  const { Message, Volumes: states } = protectionOf(name) ?? {};
+  const volumes = useRefreshed((signal) => volumesOf(name, signal), JSON.stringify([version, Message, states]));
   const skipped = useRefreshed((signal) => get(url`/bramble/stacks/${name}/skipped-files`, { signal }), version);
   const columns = [
     { title: 'Name', cell: (it) => html`<a href=${href('storage', volumeKey(it))}>${displayName(it)}</a>` },

@@ -22,15 +22,22 @@ import { nodeOptions } from './model.js';
  */
 
 const [WHEN, TARGET, KEEP, ZONE] = ['bramble.backup', 'bramble.backup.to', 'bramble.backup.keep', 'bramble.time-zone'];
+export const DAILY = '0 3 * * *';
+const CRON_HINT = 'Minute, hour, day, month and weekday.';
 const PRESETS = [
   { value: '@hourly', label: 'Every hour' },
-  { value: '0 3 * * *', label: 'Every day at 03:00' },
+  { value: DAILY, label: 'Every day at 03:00' },
   { value: '0 3 * * 0', label: 'Every Sunday at 03:00' },
 ];
 
+/** @type {(when: string) => string} */
+export const scheduleLabel = (when) => PRESETS.find(({ value }) => value === when)?.label ?? when;
+
 /** @type {(when: string, zone: ?string) => string} */
-export const describeSchedule = (when, zone) =>
-  `${PRESETS.find(({ value }) => value === when)?.label ?? when} (${zone || 'UTC'})`;
+export const describeSchedule = (when, zone) => `${scheduleLabel(when)} (${zone || 'UTC'})`;
+
+/** @type {() => string} */
+export const localZone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 /** @type {(name: string, signal?: AbortSignal) => Promise<Owner>} */
 async function loadOwner(name, signal) {
@@ -112,6 +119,10 @@ export function PresetField({ label, otherLabel, hint, options, value, onChange 
       <${TextField} label=${otherLabel} hint=${hint} mono required value=${value} onInput=${onChange} />`}`;
 }
 
+/** @type {(props: {value: string, onChange: (when: string) => void}) => View} */
+export const ScheduleField = (props) =>
+  html`<${PresetField} label="When" otherLabel="Cron expression" hint=${CRON_HINT} options=${PRESETS} ...${props} />`;
+
 /** @type {(volume: import('./model.js').Volume) => {value: string, label: string}[]} */
 const targetOptions = (volume) =>
   nodeOptions(volume.NodeID).map(({ label }) => ({ value: `${label}/backups:`, label: `Node ${label}` }));
@@ -121,10 +132,10 @@ function initialLabels(volume, labels) {
   // A new time zone would shift an existing schedule.
   const hasSchedule = labels[WHEN] || labels['bramble.schedule'];
   return {
-    [WHEN]: labels[WHEN] ?? PRESETS[1].value,
+    [WHEN]: labels[WHEN] ?? DAILY,
     [TARGET]: labels[TARGET] ?? targetOptions(volume)[0]?.value ?? '',
     [KEEP]: labels[KEEP] ?? '7',
-    [ZONE]: labels[ZONE] ?? (hasSchedule ? 'UTC' : Intl.DateTimeFormat().resolvedOptions().timeZone),
+    [ZONE]: labels[ZONE] ?? (hasSchedule ? 'UTC' : localZone()),
   };
 }
 
@@ -142,7 +153,7 @@ function ScheduleForm({ volume, storage, owner, onClose }) {
   };
   return html`<${FormDialog} title="Schedule backups" submit="Save schedule" onSubmit=${submit} onClose=${onClose}>
     <p>The schedule belongs to ${owner.name} and covers ${[...new Set(covered)].join(', ')}.</p>
-    <${PresetField} label="When" otherLabel="Cron expression" hint="Minute, hour, day, month and weekday."
+    <${PresetField} label="When" otherLabel="Cron expression" hint=${CRON_HINT}
       options=${owner.labels[WHEN] ? [...PRESETS, { value: 'off', label: 'Never' }] : PRESETS}
       value=${labels[WHEN]} onChange=${set(WHEN)} />
     ${isOff ? html`<${Notice} tone="warning">No further backups are made. The stored ones stay.<//>` : html`

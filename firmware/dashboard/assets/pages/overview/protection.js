@@ -1,0 +1,79 @@
+// What the loss of a node would cost, and the offer to back up every application.
+
+import { count, errorText } from '../../lib/format.js';
+import { applicationsLosing, lossOf, useProtection } from '../../lib/protection.js';
+import { href } from '../../lib/router.js';
+import { Button, Dialog, html, Icon, Notice, Resource, signal, useModule, useState } from '../../ui.js';
+
+/** @import {View} from '../../lib/types.js' */
+
+const NAME_LIMIT = 5;
+const DECLINED_KEY = 'bramble-declined-backups';
+
+const isDeclined = signal(localStorage.getItem(DECLINED_KEY) !== null);
+
+/** @type {() => void} */
+function decline() {
+  localStorage.setItem(DECLINED_KEY, '');
+  isDeclined.value = true;
+}
+
+/** Keeps the Storage page's modules out of the first load. @type {(props: {onClose: () => void}) => View} */
+function EnableDialog({ onClose }) {
+  const module = useModule(() => import('../storage/automatic.js'));
+  return module.data
+    ? html`<${module.data.AutomaticDialog} settings=${null} onClose=${onClose} />`
+    : html`<${Dialog} title="Back up all applications" onClose=${onClose}><${Resource} of=${module} /><//>`;
+}
+
+/** @type {(props: {onEnable: () => void}) => View} */
+function Advice({ onEnable }) {
+  const { data, error, reload } = useProtection();
+  if (error) {
+    return html`<${Notice} tone="warning" title="It is unknown whether your data would survive the loss of a node"
+      actions=${html`<${Button} small icon="refresh-cw" onClick=${reload}>Check again<//>`}>${errorText(error)}<//>`;
+  }
+  if (!data) return null;
+  const exposed = applicationsLosing('everything');
+  const enable = html`<${Button} small changes icon="calendar-clock" onClick=${onEnable}>Back up all applications<//>`;
+  if (exposed.length > 0) {
+    const more = exposed.length > NAME_LIMIT ? ` and ${exposed.length - NAME_LIMIT} more` : '';
+    const view = html`<${Button} small href="#/storage?tab=backups">View backups<//>`;
+    return html`<${Notice} tone="warning" actions=${data.Default ? view : enable}
+      title="${count(exposed.length, 'application')} would lose everything with a node">
+      ${`Some data of ${exposed.slice(0, NAME_LIMIT).join(', ')}${more} has no second copy and no backup elsewhere. `}
+      ${data.Default
+        ? 'Automatic backups are on, but they count only once one is stored away from the data.'
+        : 'Back up all applications, or protect a stack on its page.'}
+    <//>`;
+  }
+  const isOffered = !data.Default && !isDeclined.value && data.Applications.some((it) => it.Volumes.length > 0);
+  return isOffered && html`<${Notice} title="Automatic backups are off"
+    actions=${html`${enable}<${Button} small kind="ghost" onClick=${decline}>Not now<//>`}>
+    One setting backs up every application, including those that you add later.
+  <//>`;
+}
+
+/** @type {() => View} */
+export function ProtectionNotice() {
+  const [isOpen, setOpen] = useState(false);
+  return html`
+    <${Advice} onEnable=${() => setOpen(true)} />
+    ${isOpen && html`<${EnableDialog} onClose=${() => setOpen(false)} />`}`;
+}
+
+/** An application's loss, which opens the reason. @type {(props: {name: string, isStack: boolean}) => View} */
+export function Loss({ name, isStack }) {
+  const [isOpen, setOpen] = useState(false);
+  const { tone, label, text } = lossOf(name);
+  const action = isStack
+    ? html`<${Button} href=${href('stacks', name)}>View stack<//>`
+    : html`<${Button} href=${href('storage')}>View storage<//>`;
+  return html`
+    <button type="button" class="survival ${tone}" aria-haspopup="dialog" title=${text} onClick=${() => setOpen(true)}>
+      <${Icon} name=${tone === 'warning' ? 'triangle-alert' : 'hard-drive'} />${label}
+    </button>
+    ${isOpen && html`<${Dialog} title="If ${name} loses its node" actions=${action} onClose=${() => setOpen(false)}>
+      <${Notice} tone=${tone} title=${label}>${text}<//>
+    <//>`}`;
+}

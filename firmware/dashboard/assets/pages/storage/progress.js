@@ -1,0 +1,22 @@
+// Operations that stream their progress.
+
+import { jsonLines, request } from '../../lib/api.js';
+import { sentence } from '../../lib/format.js';
+
+/**
+ * Sends a request whose response reports progress until it is done.
+ * @type {(path: string, options: import('../../lib/api.js').Options, report: (text: string) => void) => Promise<void>}
+ */
+export async function runStreamed(path, options, report) {
+  try {
+    for await (const event of jsonLines(await request(path, { ...options, method: 'POST' }))) {
+      if (event.Error) throw new Error(event.Error);
+      if (event.Postponed) throw new Error('the stack is busy: try again later');
+      if (event.Done) return;
+      report(sentence(event.Progress ?? ''));
+    }
+    throw new Error('the connection was lost: reload this page to see the result');
+  } finally {
+    report('');
+  }
+}
