@@ -1,4 +1,4 @@
-// The Storage page: volumes, bind mounts and their backups.
+// The Storage page: volumes, bind mounts, their backups, and disks and shares.
 
 import { bytes, count, matches, sentence } from '../lib/format.js';
 import { href, navigate } from '../lib/router.js';
@@ -12,6 +12,7 @@ import { AutomaticBackups } from './storage/automatic.js';
 import { BackupTable } from './storage/backups.js';
 import { BackupAge, ReplicationState, Size, Users } from './storage/cells.js';
 import { ClusterBackup } from './storage/cluster.js';
+import { Disks } from './storage/disks.js';
 import { LostTable, RestoreAllButton, Restores } from './storage/lost.js';
 import {
   backupsStoredIn, displayName, replicationOf, statusOf, usersOf, useStorage, volumeKey,
@@ -105,14 +106,17 @@ function Lists({ tab, controls }) {
     <${Tabs} label="Storage" current=${tab} tabs=${[
       { id: 'volumes', label: 'Volumes', href: '#/storage' },
       { id: 'backups', label: 'Backups', href: '#/storage?tab=backups' },
+      { id: 'disks', label: 'Disks and shares', href: '#/storage?tab=disks' },
     ]} />
-    ${tab === 'backups' ? html`
+    ${tab === 'disks' && html`<${Disks} />`}
+    ${tab === 'backups' && html`
       <div class="split"><${AutomaticBackups} /><${Offsite} /></div>
       <${ClusterBackup} controls=${controls} />
       <${StackBackups} />
       <${Card} title="Volume backups" flush actions=${field}>
         <${BackupTable} backups=${backups} controls=${controls} />
-      <//>` : html`
+      <//>`}
+    ${tab === 'volumes' && html`
       <${Card} title="Volumes and directories" flush actions=${field}>
         <${VolumeTable} search=${search} controls=${controls} />
       <//>`}`;
@@ -128,7 +132,7 @@ export default function StoragePage({ path: [key], query }) {
     wasShown.current ||= volume !== undefined;
     if (wasShown.current && !volume && !dialog) navigate('#/storage', { replace: true });
   });
-  const tab = query.get('tab') === 'backups' ? 'backups' : 'volumes';
+  const tab = ['backups', 'disks'].find((id) => id === query.get('tab')) ?? 'volumes';
   const content = () => key
     ? html`<${Card}><${Empty} icon="hard-drive" title="Volume not found">It was removed or replaced.<//><//>`
     : html`<${Lists} tab=${tab} controls=${controls} />`;

@@ -1,6 +1,7 @@
 // Chooses where the backups of a policy go.
 
-import { html, SelectField, TextField, useState } from '../../ui.js';
+import { html, SelectField, TextField, useResource, useState } from '../../ui.js';
+import { loadDisks } from './disks/model.js';
 import { nodeOptions } from './model.js';
 
 /** @import {View} from '../../lib/types.js' */
@@ -12,7 +13,14 @@ const [INHERITED, AUTOMATIC, OTHER] = ['inherited', 'automatic', 'other'];
  * @type {(props: {value: ?string, inherited?: string, onChange: (target: ?string) => void}) => View}
  */
 export function TargetField({ value, inherited, onChange }) {
-  const places = nodeOptions().map(({ label }) => ({ value: `${label}/backups:`, label: `Node ${label}` }));
+  const disks = useResource(loadDisks).data?.Disks.filter((it) => !it.ReadOnly) ?? [];
+  const places = [
+    ...nodeOptions().map(({ label }) => ({ value: `${label}/backups:`, label: `Node ${label}` })),
+    ...disks.map(({ Name, Node, Path }) => ({
+      value: `${Path}/backups`,
+      label: Node ? `Disk ${Name} (only for data on ${Node})` : `Share ${Name}`,
+    })),
+  ];
   const [isTyping, setTyping] = useState(false);
   const isOther = isTyping || (Boolean(value) && !places.some((it) => it.value === value));
   const options = [
