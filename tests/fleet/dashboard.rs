@@ -39,6 +39,7 @@ fn a_person_lets_boards_in_deploys_looks_and_loses_a_board_on_the_dashboard() {
 
 mod extended {
     use super::{Lab, browse, load_busybox};
+    use crate::offsite::site::Site;
 
     #[test]
     fn a_replaced_node_leaves_its_service_waiting_for_the_data() {
@@ -48,6 +49,13 @@ mod extended {
     #[test]
     fn a_stack_is_backed_up_and_restored_on_the_dashboard() {
         browse(&load_busybox(Lab::up(2)), "stack_backups.py", &[]);
+    }
+
+    #[test]
+    fn a_stack_is_protected_and_backed_up_off_site_on_the_dashboard() {
+        let disk = tempfile::tempdir().unwrap();
+        let site = Site::new(2, disk.path());
+        browse(&site.project.lab, "protection.py", &[("DISK", disk.path().to_str().unwrap())]);
     }
 
     #[test]
