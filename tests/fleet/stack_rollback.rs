@@ -51,6 +51,8 @@ fn a_failed_deployment_is_undone_whole_and_later_rollbacks_skip_it() {
     project.lab.kill(leader);
     project.await_output("bramble cluster update --hold-updates=false && echo resumed", "resumed");
     project.await_output(HISTORY, "deploy failed\nrollback to 3 succeeded");
+    // A new leader counts the tasks of the old one until its grace period ends.
+    project.await_output("docker node ls --format '{{.Status}}'", "Down");
     assert_good("3/3");
 
     project.refused("bramble stack deploy shop", "shop_web is paused");
