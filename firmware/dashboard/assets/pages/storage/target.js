@@ -30,13 +30,15 @@ export function TargetField({ value, inherited, onChange }) {
     { value: OTHER, label: 'Other' },
   ];
   const listed = value === null && inherited ? INHERITED : value || AUTOMATIC;
+  const host = disks.find(({ Path }) => value === Path || value?.startsWith(`${Path}/`))?.Node;
   /** @type {(chosen: string) => void} */
   const choose = (chosen) => {
     setTyping(chosen === OTHER);
     if (chosen !== OTHER) onChange(chosen === INHERITED ? null : chosen.replace(/^automatic$/, ''));
   };
   return html`
-    <${SelectField} label="Store backups on" value=${isOther ? OTHER : listed} options=${options} onChange=${choose} />
+    <${SelectField} label="Store backups on" value=${isOther ? OTHER : listed} options=${options} onChange=${choose}
+      hint=${host && `Backups on this disk do not count as surviving the loss of ${host}.`} />
     ${isOther && html`<${TextField} label="Location" mono required value=${value ?? ''} onInput=${onChange}
       hint="A share's volume such as nas:home, or a directory such as /mnt/backups." />`}`;
 }
