@@ -12,9 +12,9 @@ pub const IMAGE: &str = "busybox";
 
 /// The programs that the tests call by name.
 const PROGRAMS: &[&str] = &[
-    "awk", "cat", "cut", "date", "dd", "df", "echo", "grep", "head", "hostname", "httpd", "id",
-    "ls", "md5sum", "mkdir", "mknod", "mount", "mv", "od", "printf", "rm", "seq", "sh", "sleep",
-    "sort", "stat", "sync", "tail", "test", "tr", "true", "uname", "wc",
+    "awk", "cat", "chown", "cp", "cut", "date", "dd", "df", "echo", "grep", "head", "hostname",
+    "httpd", "id", "ls", "md5sum", "mkdir", "mknod", "mount", "mv", "od", "printf", "rm", "seq",
+    "sh", "sleep", "sort", "stat", "sync", "tail", "test", "touch", "tr", "true", "uname", "wc",
 ];
 
 /// Writes the image for machines of a model, as an archive to be loaded, with further programs in

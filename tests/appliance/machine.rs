@@ -19,6 +19,7 @@ use crate::{
     faulty_card::{Disk, FaultyCard},
     qmp::{End, Qmp},
     segment::Segment,
+    usb_disk::UsbDisk,
 };
 
 /// The timeout for the API to become ready. Benchmarks have tighter targets.
@@ -119,6 +120,8 @@ pub struct Settings {
     pub arguments: Vec<String>,
     /// Whether the firmware lacks a boot-once flag.
     pub has_no_flag: bool,
+    /// Its USB disks, in the order of their ports.
+    pub disks: Vec<UsbDisk>,
 }
 
 impl Default for Settings {
@@ -135,6 +138,7 @@ impl Default for Settings {
             words: String::new(),
             arguments: Vec::new(),
             has_no_flag: false,
+            disks: Vec::new(),
         }
     }
 }
@@ -159,7 +163,8 @@ pub struct Machine {
 struct Running {
     qemu: Child,
     qmp: Qmp,
-    card: Option<FaultyCard>,
+    /// Its faulty card, if it has one, and its USB disks.
+    drives: Vec<FaultyCard>,
 }
 
 impl Machine {
@@ -247,8 +252,15 @@ impl Machine {
         self.boot = Some(boot);
         self.settings.seed = Dice(self.settings.seed).below(u64::MAX);
         let serve = || FaultyCard::serve(self.card.path(), self.card_socket(), self.settings.seed);
-        let card = self.settings.has_faulty_card.then(serve);
+        let mut drives = Vec::from_iter(self.settings.has_faulty_card.then(serve));
         command.args(self.devices()).args(&self.settings.arguments);
+        command.args(USB.iter().filter(|_| !self.settings.disks.is_empty()));
+        for (drive, arguments) in
+            self.settings.disks.iter().map(|it| it.power_on(self.settings.seed))
+        {
+            drives.push(drive);
+            command.args(arguments);
+        }
         let log = std::fs::File::options()
             .create(true)
             .append(true)
@@ -262,7 +274,7 @@ impl Machine {
             .expect("nsenter is installed");
         let output = qemu.stdout.take().expect("its output is a pipe");
         let console = Console::read(&name, output, &self.folder.join(format!("{name}.console")));
-        self.running = Some(Running { qemu, qmp: Qmp::connect(&socket), card });
+        self.running = Some(Running { qemu, qmp: Qmp::connect(&socket), drives });
         self.last_console = Some(console.clone());
         console
     }
@@ -308,10 +320,33 @@ impl Machine {
         }
     }
 
-    /// Changes how its faulty card behaves, until the next power cut.
+    /// Plugs a USB disk in, or pulls it out.
+    pub fn set_plugged(&mut self, name: &str, is_plugged: bool) {
+        let disk = self.settings.disks.iter_mut().find(|disk| disk.name() == name).expect("a disk");
+        let is_change = std::mem::replace(&mut disk.is_plugged, is_plugged) != is_plugged;
+        match self.running.as_mut().filter(|_| is_change) {
+            Some(running) if is_plugged => running.qmp.execute("device_add", &disk.device()),
+            Some(running) => running.qmp.execute("device_del", &json!({"id": disk.id()})),
+            None => {}
+        }
+    }
+
+    /// Exchanges the ports of its USB disks, and so their device names, for later boots.
+    pub fn swap_disks(&mut self) {
+        self.settings.disks.reverse();
+    }
+
+    /// Waits until the machine reboots by itself, and continues that reboot.
+    pub fn follow_reboot(&mut self) -> Console {
+        assert_eq!(self.wait_for_end(BOOT), End::Reset);
+        self.start()
+    }
+
+    /// Changes how its faulty card and its USB disks behave, until the next power cut.
     pub fn set_disk(&self, disk: Disk) {
         let running = self.running.as_ref().expect("the machine has power");
-        running.card.as_ref().expect("the machine has a faulty card").set(disk);
+        assert!(!running.drives.is_empty(), "the machine has a faulty card");
+        running.drives.iter().for_each(|drive| drive.set(disk));
     }
 
     /// Whether it was started and its power has not been cut since.

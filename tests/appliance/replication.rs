@@ -11,5 +11,6 @@ mod ledger;
 mod operations;
 mod probe;
 mod speed;
+mod upgrade;
 mod witness;
 mod workload;

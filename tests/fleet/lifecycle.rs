@@ -61,7 +61,7 @@ fn dumps_restore_with_a_connected_client_and_leave_shared_files_alone() {
 fn a_rehearsal_predicts_the_cost_of_a_loss() {
     play(
         "deploy move-to-target backup-volumes rehearse move-off-target rehearse \
-         destroy-database-node backup-stack restore-stack+kill-node",
+         destroy-database-node protect restore-stack+kill-node",
     );
 }
 

@@ -5,6 +5,7 @@
 //! removes it.
 
 mod access;
+mod adopted_disks;
 mod api_socket;
 mod applications;
 mod attachable;

@@ -13,6 +13,7 @@ pub mod builtin;
 pub mod cluster_backup;
 pub mod container;
 pub mod diagnostics;
+pub mod disk;
 pub mod document;
 pub mod document_reference;
 pub mod endpoint;

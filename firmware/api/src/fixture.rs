@@ -222,6 +222,11 @@ impl World {
             passwords: PasswordVerifier::default(),
             live: Live::default(),
             backups: bramble_storage::backup::BackupState::open(layout.data_dir()),
+            disks: bramble_storage::disks::Disks::new(
+                bramble_containers::Keeper::absent(layout.clone()),
+                Default::default(),
+                None,
+            ),
             mirrors: bramble_storage::mirror::Mirrors::default(),
             usage: Default::default(),
             os_offer: watch::Sender::default(),

@@ -38,6 +38,7 @@ mod certificate;
 mod cluster_backup;
 mod containers;
 mod diagnostics;
+mod disks;
 mod documents;
 mod events;
 mod exec;

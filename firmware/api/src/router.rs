@@ -13,9 +13,9 @@ use bramble_control::Control;
 
 use crate::{
     absent, access, acme, admission, backups, build, certificate, cluster_backup, containers,
-    diagnostics, documents, events, exec, images, ingress, live, logs, metrics, networks, nodes,
-    operations, os, overview, owner, prefix::API_VERSION, protection, rehearsal, routes::Routes,
-    services, stacks, swarm, system, tasks, trace, usage, volumes, why,
+    diagnostics, disks, documents, events, exec, images, ingress, live, logs, metrics, networks,
+    nodes, operations, os, overview, owner, prefix::API_VERSION, protection, rehearsal,
+    routes::Routes, services, stacks, swarm, system, tasks, trace, usage, volumes, why,
 };
 
 /// Every resource that has routes.
@@ -26,6 +26,7 @@ const RESOURCES: &[fn() -> Routes] = &[
     certificate::routes,
     containers::routes,
     diagnostics::routes,
+    disks::routes,
     documents::routes,
     events::routes,
     exec::routes,

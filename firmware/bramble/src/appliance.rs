@@ -113,14 +113,19 @@ fn prepare(
     let mut settings = fs::OpenOptions::new();
     settings.create(true).write(true).truncate(true).mode(0o600);
     std::io::Write::write_all(&mut settings.open(run.join(SETTINGS))?, card.unwrap_or_default())?;
-    report.save(&run)?;
     let layout = Layout::new(run, data, CGROUP);
     if report.data_is_temporary {
         fs::write(layout.diskless_marker(), "")?;
     } else {
+        let mut feed = || watchdog.iter_mut().for_each(|watchdog| watchdog.feed());
+        for problem in bramble_storage::disks::data::attach(&layout, &mut feed) {
+            Consoles::print(&format!("problem: {problem}"));
+            report.problems.push(problem);
+        }
         // The root is in memory, so missing bind mount sources are created on the data partition.
         fs::create_dir_all(layout.paths())?;
     }
+    report.save(layout.run_dir())?;
     Ok(layout)
 }
 

@@ -83,6 +83,7 @@ impl Daemon {
         let options = KeeperOptions::new(self.layout(), self.daemon_command()?);
         let end = keeper::run(options).context("the supervisor has stopped")?;
         bramble_storage::mirror::detach_all(&self.layout());
+        bramble_storage::disks::detach_all(&self.layout());
         self.clean_network();
         match end {
             KeeperEnd::Signal | KeeperEnd::Daemon => Ok(()),

@@ -5,6 +5,7 @@ mod board;
 mod card;
 mod certificates;
 mod cluster;
+mod disk;
 mod doctor;
 mod document;
 mod ending;
@@ -133,6 +134,9 @@ pub enum Command {
     /// Manage volumes
     #[command(subcommand)]
     Volume(volume::Volume),
+    /// Manage disks and network shares
+    #[command(subcommand)]
+    Disk(disk::Disk),
     /// Show what losing a node would cost, and back up all applications
     #[command(subcommand)]
     Protection(protection::Protection),
@@ -208,6 +212,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Ingress(verb) => verb.run(&client).await,
             Command::Volume(verb) => verb.run(&client).await,
             Command::Operation(verb) => verb.run(&client).await,
+            Command::Disk(verb) => verb.run(&client).await,
             Command::Protection(verb) => verb.run(&client).await,
             Command::Offsite(verb) => verb.run(&client).await,
             Command::Secret(verb) => verb.run(&client, ObjectKind::Secret).await,

@@ -3,6 +3,7 @@
 mod accesses;
 mod acme;
 mod authority;
+mod disks;
 mod documents;
 mod guests;
 mod images;
@@ -149,6 +150,7 @@ impl ClusterState {
             }
             Command::DeployStack(deployment) => self.deploy_stack(deployment, stamp),
             Command::Protection(command) => self.apply_protection(command, stamp),
+            Command::Disk(command) => self.apply_disk(command, stamp),
             Command::SetStackOwner { name, owner } => self.set_stack_owner(name, *owner),
             Command::SetStackStopped { name, is_stopped } => {
                 self.set_stack_stopped(name, *is_stopped, stamp)

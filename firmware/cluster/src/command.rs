@@ -371,6 +371,8 @@ pub enum Command {
     },
     /// Changes protection policies. See [`crate::Feature::Protection`].
     Protection(crate::ProtectionCommand),
+    /// Changes the disks and shares. See [`crate::Feature::Disks`].
+    Disk(crate::DiskCommand),
 }
 
 /// A node to admit.

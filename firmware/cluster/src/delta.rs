@@ -19,20 +19,20 @@ impl<K: Ord, V> Default for Delta<K, V> {
     }
 }
 
-impl<K: Ord + Copy, V: Clone + PartialEq> Delta<K, V> {
+impl<K: Ord + Clone, V: Clone + PartialEq> Delta<K, V> {
     /// Computes the delta between two maps.
     pub fn between(before: &BTreeMap<K, V>, after: &BTreeMap<K, V>) -> Self {
         let put = after.iter().filter(|(key, value)| before.get(key) != Some(value));
         let gone = before.keys().filter(|key| !after.contains_key(key));
         Self {
-            put: put.map(|(key, value)| (*key, value.clone())).collect(),
-            gone: gone.copied().collect(),
+            put: put.map(|(key, value)| (key.clone(), value.clone())).collect(),
+            gone: gone.cloned().collect(),
         }
     }
 
     /// Applies the delta in place.
     pub fn apply(&self, list: &mut BTreeMap<K, V>) {
         list.retain(|key, _| !self.gone.contains(key));
-        list.extend(self.put.iter().map(|(key, value)| (*key, value.clone())));
+        list.extend(self.put.iter().map(|(key, value)| (key.clone(), value.clone())));
     }
 }

@@ -42,6 +42,7 @@ impl ClusterState {
             ingress_settings,
             acme,
             protection,
+            disks,
             // Saved beside the content.
             version: _,
             images: _,
@@ -79,6 +80,7 @@ impl ClusterState {
             finished_tasks: self.finished_job_tasks(),
             ingress_settings: ingress_settings.clone(),
             acme: acme.clone(),
+            disks: crate::DiskSpecs::clone(disks),
             // Chosen targets and imports concern the old nodes.
             protection: protection.as_ref().map(|own| {
                 let (default, stacks) = (own.default.clone(), own.stacks.clone());

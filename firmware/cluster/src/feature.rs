@@ -41,6 +41,8 @@ pub enum Feature {
     Verification,
     /// Protection policies, and the conversion of bind mounts.
     Protection,
+    /// Adopted disks and network shares.
+    Disks,
 }
 
 /// A member's release lacks a feature.
@@ -67,6 +69,7 @@ impl Feature {
                 Command::Volume(ReplicationStep::Grow(0).at(VolumeId::from_random(0), 0))
             }
             Self::Protection => Command::Protection(crate::ProtectionCommand::Redirect),
+            Self::Disks => Command::Disk(crate::DiskCommand::Remove(String::new())),
             Self::Offsite => Command::Offsite(OffsiteCommand::Disable),
             Self::OffsiteVolumes => {
                 let volumes = [Default::default()].into();
@@ -111,6 +114,7 @@ impl fmt::Display for Feature {
             Self::Replication => "replicated volumes",
             Self::Verification => "volume verification",
             Self::Protection => "protection policies",
+            Self::Disks => "disks and shares",
             Self::Offsite => "off-site backups",
             Self::OffsiteVolumes => "off-site status for each volume",
             Self::Ingress => "ingress",

@@ -58,6 +58,7 @@ mod counted;
 mod delta;
 mod devices;
 mod digest;
+mod disk;
 mod document;
 mod export;
 mod feature;
@@ -127,6 +128,7 @@ pub use devices::{
     BoardDevice, DEVICES_LABEL, DeviceSource, DeviceUse, ParseDeviceError, UsbDevice,
 };
 pub use digest::{Digest, ParseDigestError};
+pub use disk::{DISKS_LABEL, DiskCommand, DiskSpec, DiskSpecs};
 pub use document::{
     AssignedDocument, Content, Document, DocumentFile, DocumentKind, DocumentRevision, DocumentSpec,
 };

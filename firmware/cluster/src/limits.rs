@@ -74,6 +74,10 @@ pub const NAME_BYTES: usize = 63;
 pub const LABEL_BYTES: usize = 4_096;
 /// Labels on one object.
 pub const LABELS: usize = 256;
+/// Adopted disks and network shares.
+pub const DISKS: usize = 32;
+/// The password of a share.
+pub const SHARE_PASSWORD_BYTES: usize = 512;
 /// Entries of any list in a specification (environment, mounts, ports, constraints, arguments).
 pub const LIST: usize = 1_024;
 /// Bytes in any text of a specification.

@@ -54,6 +54,8 @@ pub struct NetworkMap {
     pub survey: Option<Arc<VolumeSurvey>>,
     /// The ingress routes; `None` if ingress is unused.
     pub ingress: Option<Arc<crate::MappedIngress>>,
+    /// The disks and shares.
+    pub disks: crate::DiskSpecs,
 }
 
 /// Where a node is.
@@ -179,6 +181,8 @@ pub struct NetworkMapChange {
     pub survey: Option<Option<Arc<VolumeSurvey>>>,
     /// The new ingress routes; `None` if they are unchanged.
     pub ingress: Option<Option<Arc<crate::MappedIngress>>>,
+    /// Disk changes.
+    pub disks: Delta<String, crate::DiskSpec>,
 }
 
 impl NetworkMap {
@@ -212,6 +216,7 @@ impl NetworkMap {
             volumes: Delta::between(&before.volumes, &self.volumes),
             survey: (before.survey != self.survey).then(|| self.survey.clone()),
             ingress: (before.ingress != self.ingress).then(|| self.ingress.clone()),
+            disks: Delta::between(&before.disks, &self.disks),
         }
     }
 
@@ -237,6 +242,7 @@ impl NetworkMap {
         change.members.apply(&mut map.members);
         map.key = change.key.or(map.key);
         change.volumes.apply(&mut map.volumes);
+        change.disks.apply(&mut map.disks);
         map.survey = change.survey.clone().unwrap_or(map.survey);
         map.ingress = change.ingress.clone().unwrap_or(map.ingress);
         Some(map)

@@ -62,6 +62,8 @@ pub struct ClusterContent {
     pub(crate) acme: Option<Arc<Acme>>,
     /// The protection policies.
     pub(crate) protection: Option<Arc<crate::Protection>>,
+    /// The disks and shares.
+    pub(crate) disks: crate::DiskSpecs,
 }
 
 /// A step of a restore. Variants are only ever appended.
@@ -119,10 +121,18 @@ impl ClusterContent {
             ingress_settings,
             acme,
             protection,
+            disks,
         } = self;
         let empty = Self::default;
-        let mut parts =
-            vec![Self { settings, password, accesses, ingress_settings, protection, ..empty() }];
+        let mut parts = vec![Self {
+            settings,
+            password,
+            accesses,
+            ingress_settings,
+            protection,
+            disks,
+            ..empty()
+        }];
         parts.extend(acme.map(|it| Self { acme: Some(it), ..empty() }));
         parts.extend(networks.into_iter().map(|it| Self { networks: vec![it], ..empty() }));
         parts.extend(documents.into_iter().map(|it| Self { documents: vec![it], ..empty() }));

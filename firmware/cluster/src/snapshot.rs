@@ -62,6 +62,7 @@ struct Snapshot {
     acme: Option<Arc<crate::acme::Acme>>,
     operations: Arc<Vec<Arc<crate::operation::Operation>>>,
     protection: Option<Arc<crate::Protection>>,
+    disks: Arc<crate::DiskSpecs>,
 }
 
 impl Vocabulary {
@@ -106,6 +107,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         acme,
         operations,
         protection,
+        disks,
         index: _,
         last_origin: _,
     } = state;
@@ -136,6 +138,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         acme: acme.clone(),
         operations: Arc::clone(operations),
         protection: protection.clone(),
+        disks: Arc::clone(disks),
     }
 }
 
@@ -168,6 +171,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         acme,
         operations,
         protection,
+        disks,
     } = format::decode_whole(bytes)?;
     let mut state = ClusterState {
         version,
@@ -187,6 +191,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         acme,
         operations,
         protection,
+        disks,
         stacks: stacks.into_iter().map(|stack| (stack.name.clone(), stack)).collect(),
         // These are filled below, together with the index.
         services: Table::default(),

@@ -40,6 +40,7 @@ pub struct ClusterState {
     pub(crate) acme: Option<Arc<crate::acme::Acme>>,
     pub(crate) operations: Arc<Vec<Arc<crate::operation::Operation>>>,
     pub(crate) protection: Option<Arc<crate::Protection>>,
+    pub(crate) disks: Arc<crate::DiskSpecs>,
     pub(crate) index: Index,
     /// That of the task that was created last: the next one may share it.
     pub(crate) last_origin: Option<Arc<Origin>>,
@@ -71,6 +72,7 @@ impl PartialEq for ClusterState {
             acme,
             operations,
             protection,
+            disks,
             index: _,
             last_origin: _,
         } = self;
@@ -95,6 +97,7 @@ impl PartialEq for ClusterState {
             && *acme == other.acme
             && *operations == other.operations
             && *protection == other.protection
+            && *disks == other.disks
     }
 }
 

@@ -90,11 +90,21 @@ impl ClusterState {
         if let Some(replication) = volume.replication.as_ref().filter(|it| it.is_imported()) {
             return self.replication_outage(volume, replication);
         }
+        let disk = self.disk_at(&volume.copy.name).filter(|_| volume.state == VolumeState::Missing);
+        if let Some(outage) = disk.and_then(|(name, disk)| self.disk_outage(name, disk)) {
+            return Some(outage);
+        }
         let cause = match self.member(volume.node) {
             None if self.awaits_restore(volume) => {
                 "the cluster was restored from a backup without it;"
             }
             None => "the node is no longer in the cluster;",
+            Some(node) if volume.state == VolumeState::Missing && !node.has_disk() => {
+                "the node's data disk is not connected; plug it in, or"
+            }
+            Some(_) if volume.state == VolumeState::Missing && volume.copy.is_mount => {
+                "its disk is not connected; plug it in, or"
+            }
             Some(_) if volume.state == VolumeState::Missing => "it is missing from the disk;",
             Some(node) if node.status.state == NodeState::Down => {
                 "the node is down; if it will not return,"

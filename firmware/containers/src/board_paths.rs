@@ -7,7 +7,7 @@ use std::{
 
 use bramble_cluster::MappedIngress;
 
-use crate::Layout;
+use crate::{DiskPath, Layout};
 
 /// Where Docker's clients look for the engine.
 const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
@@ -18,6 +18,10 @@ pub(crate) enum BoardPath {
     There(PathBuf),
     /// Missing; a directory on the data partition is to be created in its place.
     ToMake(PathBuf),
+    /// On a share, whose server is not asked whether it exists.
+    Remote(PathBuf),
+    /// On a disk or share that is not mounted, as the text says.
+    Unavailable(String),
     Missing,
 }
 
@@ -34,6 +38,14 @@ pub(crate) fn find(layout: &Layout, source: &Path) -> BoardPath {
     if source == Path::new(MappedIngress::DASHBOARD_DIR) {
         return BoardPath::There(layout.dashboard());
     }
+    if let Some(DiskPath { path, is_share, outage }) = DiskPath::of(layout, source) {
+        return match outage {
+            Some(outage) => BoardPath::Unavailable(outage),
+            None if is_share => BoardPath::Remote(path),
+            None if path.exists() => BoardPath::There(path),
+            None => BoardPath::ToMake(path),
+        };
+    }
     if source.exists() {
         return BoardPath::There(source.to_owned());
     }
@@ -48,8 +60,8 @@ pub(crate) fn find(layout: &Layout, source: &Path) -> BoardPath {
 /// Where the source of a bind mount is on this node, if it exists.
 pub fn host_path(layout: &Layout, source: &Path) -> Option<PathBuf> {
     match find(layout, source) {
-        BoardPath::There(path) => Some(path),
-        BoardPath::ToMake(_) | BoardPath::Missing => None,
+        BoardPath::There(path) | BoardPath::Remote(path) => Some(path),
+        BoardPath::ToMake(_) | BoardPath::Unavailable(_) | BoardPath::Missing => None,
     }
 }
 
@@ -59,7 +71,9 @@ pub fn host_path(layout: &Layout, source: &Path) -> Option<PathBuf> {
 /// With Docker's message on a Linux host, where Bramble creates no such directories.
 pub fn create_host_path(layout: &Layout, source: &Path) -> io::Result<()> {
     match find(layout, source) {
-        BoardPath::There(_) => Ok(()),
+        // The start of a container creates a directory on a share.
+        BoardPath::There(_) | BoardPath::Remote(_) => Ok(()),
+        BoardPath::Unavailable(outage) => Err(io::Error::new(io::ErrorKind::NotConnected, outage)),
         BoardPath::ToMake(path) => bramble_durable::create_dir_all(&path),
         BoardPath::Missing => Err(io::Error::new(
             io::ErrorKind::NotFound,

@@ -63,7 +63,7 @@ pub(crate) fn create(layout: &Layout, request: &ContainerRequest) -> Result<(), 
         .map_err(|source| CreateError::File { path: directory.to_owned(), source })?;
     in_root::make_file(&request.rootfs, MARK)
         .map_err(|source| CreateError::File { path: request.rootfs.join(MARK), source })?;
-    for path in &written.folders {
+    for path in written.folders.iter().filter(|path| !path.exists()) {
         let failed = |source| CreateError::File { path: path.clone(), source };
         fs::create_dir_all(path).map_err(failed)?;
     }

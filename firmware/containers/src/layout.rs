@@ -9,6 +9,9 @@ use crate::ExecId;
 /// See [`Layout::diskless_marker`]. It is next to the volumes directory.
 pub(crate) const DISKLESS: &str = "diskless";
 
+/// Begins the name of the directory in which a node keeps its data on an adopted disk.
+pub const DATA_DISK_PREFIX: &str = ".bramble-data-";
+
 /// The paths of one node. Clone it freely.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {

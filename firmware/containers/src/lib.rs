@@ -51,6 +51,8 @@ mod bundle;
 mod cgroups;
 mod checkup;
 mod client;
+mod disk_paths;
+mod file_system;
 mod health;
 mod in_root;
 pub mod keeper;
@@ -84,9 +86,11 @@ pub use client::{
     HoldError, Input, Keeper, RunningExec, Terminal, TerminalStream, VisitedVolume,
     delivery::Delivery,
 };
+pub use disk_paths::DiskPath;
+pub use file_system::FileSystem;
 pub use health::attend;
 pub use keeper::clock::now;
-pub use layout::Layout;
+pub use layout::{DATA_DISK_PREFIX, Layout};
 pub use logs::{LogEntry, LogError, LogQuery, LogReader, LogStream};
 pub use medium::{medium_of_path, medium_of_volume};
 pub use processes::Process;
@@ -102,11 +106,13 @@ pub use spec::{LEAST_MEMORY, SpecError, check_request, file_owner, identity, sig
 pub use status::{ContainerExit, ContainerState, ContainerStatus, ExecId, KeeperEvent};
 pub use terminal_size::TerminalSize;
 pub use usage::{Counters, Traffic, Usage};
-pub use volume_probe::probe_volume;
+pub use volume_probe::{Fingerprints, probe_volume};
 pub use volume_store::{CreateVolumeError, Volume, VolumeStore, directory_size, footprint};
 pub use volumes::replacement::{LINEAGE_ATTRIBUTE, Replacement};
 pub use volumes::replicated::{Backing, ReplicatedDirectory, dump_marker};
 pub use volumes::{
     ANONYMOUS_LABEL, BackupRecord, DeliveryStatus, MountError, OptionError, VolumeError,
-    VolumeIdentity, anonymous_name, prepare_subpath,
+    VolumeIdentity, anonymous_name,
+    disk::{accepted_uuids, is_disk_missing},
+    mount_source, prepare_subpath,
 };

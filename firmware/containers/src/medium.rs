@@ -11,7 +11,7 @@ use bramble_cluster::{Labels, Medium, is_network_file_system};
 use rustix::fs::{major, minor};
 
 use crate::{
-    Layout,
+    DiskPath, Layout,
     board_paths::host_path,
     mount_table::MountTable,
     volumes::disk::{self, Location},
@@ -51,7 +51,14 @@ pub fn medium_of_volume(layout: &Layout, name: &str, options: &Labels) -> Medium
 /// The medium of a path; unknown if the path is missing. Blocks.
 pub fn medium_of_path(layout: &Layout, path: &Path) -> Medium {
     let mounts = MountTable::read().unwrap_or_default();
-    let path = mounts.resolve(path);
+    let path = match DiskPath::of(layout, path) {
+        None => mounts.resolve(path),
+        Some(DiskPath { outage: Some(_), .. }) => return Medium::Unknown,
+        // A directory that does not exist yet will be created on the disk.
+        Some(DiskPath { path, .. }) => {
+            mounts.bound_with(&path).first().map_or(&*path, |it| *it).into()
+        }
+    };
     let (kind, source) = mounts.innermost(&path).unwrap_or_default();
     if is_network_file_system(kind) {
         return Medium::Share(source.to_owned());

@@ -1,6 +1,6 @@
 //! Describes a volume or bind mount on this node in the terms that the cluster records.
 
-use std::{fs, io, os::unix::fs::MetadataExt, path::Path, time::UNIX_EPOCH};
+use std::{collections::BTreeMap, fs, io, os::unix::fs::MetadataExt, path::Path, time::UNIX_EPOCH};
 
 use bramble_cluster::{
     FILE_LABEL, NodeId, VolumeCopy, VolumeId, has_shared_options, limits, path_on_node,
@@ -8,7 +8,7 @@ use bramble_cluster::{
 use bramble_durable::if_exists;
 
 use crate::{
-    Layout,
+    DiskPath, Layout,
     board_paths::host_path,
     mount_table::MountTable,
     volumes::{self, About, VolumeIdentity},
@@ -59,7 +59,7 @@ fn probe_named(layout: &Layout, copy: VolumeCopy) -> io::Result<VolumeCopy> {
 fn probe_path(layout: &Layout, path: &Path, copy: VolumeCopy) -> io::Result<VolumeCopy> {
     let mounts = MountTable::read()?;
     // Checked by name first, so that an unreachable server does not block the probe.
-    if mounts.is_on_network(path) {
+    if DiskPath::of(layout, path).map_or_else(|| mounts.is_on_network(path), |it| it.is_share) {
         return Ok(VolumeCopy { is_shared: true, ..copy });
     }
     let path = host_path(layout, path).ok_or(io::ErrorKind::NotFound)?.canonicalize()?;
@@ -68,16 +68,55 @@ fn probe_path(layout: &Layout, path: &Path, copy: VolumeCopy) -> io::Result<Volu
     if !(stat.is_dir() || stat.is_file()) || mounts.is_on_network(&path) {
         return Ok(VolumeCopy { is_shared: true, ..copy });
     }
-    // Device numbers can change with every boot; the inode number and birth time do not.
-    let born = stat.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    let born = born.map_or(0, |it| it.as_secs() << 32 | u64::from(it.subsec_nanos()));
-    // FAT has no inodes on disk: the kernel numbers them again at each mount.
-    let is_fat = matches!(mounts.file_system(&path), Some("vfat" | "exfat" | "msdos"));
-    let inode = if is_fat { 0 } else { stat.ino() };
+    let fingerprint = Fingerprints::read(layout).of(&mounts, &path)?;
     let mut labels = volumes::replacement::labels_of(&path);
     let file = path.file_name().filter(|_| stat.is_file());
     labels.extend(file.map(|name| (FILE_LABEL.to_owned(), name.to_string_lossy().into_owned())));
-    Ok(VolumeCopy { labels, is_empty, fingerprint: born ^ inode, ..copy })
+    Ok(VolumeCopy { labels, is_empty, fingerprint, ..copy })
+}
+
+/// The fingerprints that bind sources had before the node's data was moved, by their new ones.
+#[derive(Debug, Default)]
+pub struct Fingerprints(BTreeMap<u64, u64>);
+
+impl Fingerprints {
+    const FILE: &str = "fingerprints.json";
+
+    /// Without the file, moved bind mounts count as new directories.
+    pub fn read(layout: &Layout) -> Self {
+        let bytes = fs::read(layout.data_dir().join(Self::FILE)).unwrap_or_default();
+        Self(serde_json::from_slice(&bytes).unwrap_or_default())
+    }
+
+    /// Makes a copy count as its original.
+    ///
+    /// # Errors
+    /// If one of them cannot be read.
+    pub fn inherit(&mut self, original: &Path, copy: &Path) -> io::Result<()> {
+        let mounts = MountTable::read()?;
+        self.0.insert(fingerprint(&mounts, copy)?, self.of(&mounts, original)?);
+        Ok(())
+    }
+
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn write(&self, layout: &Layout) -> io::Result<()> {
+        bramble_durable::write(&layout.data_dir().join(Self::FILE), &serde_json::to_vec(&self.0)?)
+    }
+
+    fn of(&self, mounts: &MountTable, path: &Path) -> io::Result<u64> {
+        fingerprint(mounts, path).map(|own| self.0.get(&own).copied().unwrap_or(own))
+    }
+}
+
+/// Device numbers can change with every boot; the inode number and birth time do not.
+fn fingerprint(mounts: &MountTable, path: &Path) -> io::Result<u64> {
+    let stat = fs::metadata(path)?;
+    let born = stat.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    let born = born.map_or(0, |it| it.as_secs() << 32 | u64::from(it.subsec_nanos()));
+    // FAT has no inodes on disk: the kernel numbers them again at each mount.
+    let is_fat = matches!(mounts.file_system(path), Some("vfat" | "exfat" | "msdos"));
+    Ok(born ^ if is_fat { 0 } else { stat.ino() })
 }
 
 #[cfg(test)]

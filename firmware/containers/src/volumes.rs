@@ -31,7 +31,7 @@ pub(crate) use about::About;
 pub use about::BackupRecord;
 pub use delivery::DeliveryStatus;
 use device::{Device, is_mounted};
-pub use device::{MountError, OptionError};
+pub use device::{MountError, OptionError, mount_source};
 pub use identity::VolumeIdentity;
 use replicated::{Backing, state_directory};
 pub use subpath::prepare_subpath;
@@ -244,7 +244,7 @@ fn mount(layout: &Layout, id: ContainerId, name: &str) -> Result<(), VolumeError
     fs::create_dir_all(users(layout, name)).map_err(fail(name, &user))?;
     fs::write(&user, "").map_err(fail(name, &user))?;
     if !is_mounted(&files).map_err(fail(name, &files))? {
-        device.mount(&home, &files).map_err(failed)?;
+        device.mount(layout, &home, &files).map_err(failed)?;
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use bramble_build::Builder;
 use bramble_engine::Engine;
 use bramble_images::ImageStore;
-use bramble_storage::{backup::BackupState, mirror::Mirrors};
+use bramble_storage::{backup::BackupState, disks::Disks, mirror::Mirrors};
 use tokio::sync::watch;
 
 use crate::{
@@ -47,6 +47,8 @@ pub struct Control {
     pub backups: Arc<BackupState>,
     /// The live state of this node's copies of replicated volumes.
     pub mirrors: Mirrors,
+    /// This node's disks and shares.
+    pub disks: Disks,
     /// The last hour of this node's readings and of its services' usage.
     pub usage: UsageHistory,
     /// The OS update that this node last found as the leader.

@@ -5,7 +5,7 @@ use bramble_cluster::{Kind, Rejection, Unsupported, chain};
 use bramble_compose::ComposeError;
 use bramble_engine::{CreateNetworkError, EngineError, JoinError, RemoveNetworkError};
 use bramble_manager::consensus::ProposeError;
-use bramble_storage::backup::BackupError;
+use bramble_storage::{backup::BackupError, disks::DiskError};
 use hyper::StatusCode;
 use tokio::sync::watch::error::RecvError;
 
@@ -277,6 +277,15 @@ impl From<BackupError> for ControlError {
             BackupError::Conflict(message) => Self::Conflict(message),
             BackupError::Unavailable(message) => Self::Unavailable(message),
             BackupError::Failed(message) => Self::Internal(message),
+        }
+    }
+}
+
+impl From<DiskError> for ControlError {
+    fn from(error: DiskError) -> Self {
+        match error {
+            DiskError::Missing(message) | DiskError::Refused(message) => Self::Conflict(message),
+            DiskError::Failed(message) => Self::Internal(message),
         }
     }
 }

@@ -23,6 +23,7 @@ pub mod cluster_backup;
 pub mod containers;
 pub mod credentials;
 pub mod diagnostics;
+pub mod disks;
 pub mod documents;
 pub mod events;
 pub mod exec;

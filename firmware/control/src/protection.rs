@@ -87,6 +87,9 @@ pub async fn test_failover(control: &Control, stack: &str) -> Result<(), Control
     let refuse = |reason: String| {
         ControlError::Conflict(format!("stack {stack} cannot fail over: {reason}"))
     };
+    if state.services_of(stack).any(|service| service.is_stopped) {
+        return Err(refuse("it is stopped, so the test would prove nothing".to_owned()));
+    }
     let volumes = applications(&state).remove(stack);
     let volumes =
         volumes.ok_or_else(|| refuse("it has no volumes, or does not exist".to_owned()))?;

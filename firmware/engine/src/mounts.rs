@@ -6,7 +6,7 @@ use std::{
 };
 
 use bramble_cluster::{MountKind, Propagation, SUBPATH_LABEL};
-use bramble_containers::{Layout, host_path, prepare_subpath};
+use bramble_containers::{DiskPath, Layout, host_path, prepare_subpath};
 use bramble_workload::{Config, HostConfig, MountRequest, clean_target as clean};
 
 use crate::{
@@ -125,6 +125,10 @@ fn at_length(layout: &Layout, asked: &MountRequest) -> Result<MountPoint, Engine
                 let word = &options.propagation;
                 EngineError::invalid(format!("invalid propagation mode: {word}"))
             })?;
+            let on_disk = DiskPath::of(layout, Path::new(&asked.source));
+            if let Some(outage) = on_disk.and_then(|it| it.outage) {
+                return Err(EngineError::invalid(outage));
+            }
             if !mount.is_made && host_path(layout, Path::new(&asked.source)).is_none() {
                 let reason = format!(
                     "invalid mount config for type \"bind\": bind source path does not exist: {}",

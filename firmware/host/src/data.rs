@@ -6,13 +6,13 @@
 //! Only a blank partition is formatted, unless the administrator requests it. The partition table
 //! changes only after the partition has been formatted or mounted.
 
-mod check;
+pub(crate) mod check;
 mod contents;
 mod erase_request;
 mod format;
 mod mbr;
 mod reserve;
-mod superblock;
+pub(crate) mod superblock;
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -291,7 +291,7 @@ impl Opening<'_> {
 
     fn tell_of_repair(&mut self, failed: &str, how: Repair) {
         let loss = match how {
-            Repair::Preen => "no data loss is expected",
+            Repair::IfNeeded | Repair::Preen => "no data loss is expected",
             Repair::Whole | Repair::FromCopy => "files may be missing or in /data/lost+found",
         };
         self.findings.problem(format!(
@@ -339,7 +339,7 @@ fn tell_kernel(disk: &Disk, file: &File, wanted: Extent) -> io::Result<()> {
     ioctl::change_partition(file, PartitionChange::Add, PARTITION, wanted)
 }
 
-fn read_superblock(partition: &Path) -> Option<Superblock> {
+pub(crate) fn read_superblock(partition: &Path) -> Option<Superblock> {
     let mut bytes = [0; superblock::BYTES];
     File::open(partition).ok()?.read_exact_at(&mut bytes, superblock::OFFSET).ok()?;
     Superblock::parse(&bytes)

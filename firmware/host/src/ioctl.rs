@@ -51,6 +51,7 @@ const SWAP_PRIORITY: c_int = 0x7fff;
 
 nix::ioctl_write_ptr_bad!(blkpg, 0x1269, PartitionCall);
 nix::ioctl_write_ptr!(ext4_resize, b'f', 16, u64);
+nix::ioctl_readwrite!(fitrim, b'X', 121, [u64; 3]);
 nix::ioctl_read!(watchdog_support, b'W', 0, WatchdogInfo);
 nix::ioctl_read!(watchdog_keep_alive, b'W', 5, c_int);
 nix::ioctl_readwrite!(watchdog_set_timeout, b'W', 6, c_int);
@@ -97,6 +98,14 @@ pub(crate) fn change_partition(
 pub(crate) fn resize_ext4(inside: impl AsFd, blocks: u64) -> io::Result<()> {
     // SAFETY: the descriptor is open, and the kernel reads the one number that is passed.
     unsafe { ext4_resize(inside.as_fd().as_raw_fd(), &raw const blocks) }?;
+    Ok(())
+}
+
+/// Discards the free blocks of a mounted file system.
+pub(crate) fn trim(inside: impl AsFd) -> io::Result<()> {
+    let mut range = [0, u64::MAX, 0];
+    // SAFETY: the descriptor is open, and the array is laid out as `struct fstrim_range`.
+    unsafe { fitrim(inside.as_fd().as_raw_fd(), &raw mut range) }?;
     Ok(())
 }
 

@@ -27,6 +27,7 @@
 #![deny(unsafe_code)]
 
 mod announcements;
+pub mod block;
 mod board;
 pub mod boot;
 pub mod clock;

@@ -47,7 +47,8 @@ pub fn settle(places: &Places) {
     }
     sync();
     let table = fs::read_to_string(places.sources.proc.join("self/mountinfo")).unwrap_or_default();
-    for mount_point in mounts_below(&table, &[&places.data, &places.card]) {
+    let disks = places.bramble_run().join("disks");
+    for mount_point in mounts_below(&table, &[&places.data, &places.card, &disks]) {
         if umount2(&mount_point, MntFlags::empty()).is_err() {
             seal(&mount_point);
         }

@@ -1,7 +1,7 @@
 //! Recovery from corrupt state at startup. An appliance quarantines the files, raises a health warning
 //! and continues without them. A daemon on a Linux host exits and leaves them to the administrator.
 
-use std::{error::Error, fs, io, iter, path::Path};
+use std::{error::Error, fs, io, iter, os::unix::fs::MetadataExt, path::Path};
 
 use bramble_cluster::chain;
 use bramble_images::{IndexError, OpenStoreError};
@@ -100,9 +100,14 @@ fn corrupt_group(cause: &(dyn Error + 'static)) -> Option<Group> {
 /// Moves paths to the quarantine directory. Each replaces only its own earlier copy.
 fn quarantine(data_dir: &Path, paths: &[&str]) -> io::Result<()> {
     for path in paths {
-        let (source, target) = (data_dir.join(path), data_dir.join(QUARANTINE).join(path));
+        let (source, mut target) = (data_dir.join(path), data_dir.join(QUARANTINE).join(path));
         if !source.try_exists()? {
             continue;
+        }
+        // The images may be on a disk of their own.
+        let device = |path: &Path| fs::metadata(path).map(|found| found.dev());
+        if device(&source)? != device(data_dir)? {
+            target = source.with_added_extension(QUARANTINE);
         }
         if target.is_dir() {
             fs::remove_dir_all(&target)?;

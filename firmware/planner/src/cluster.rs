@@ -116,6 +116,7 @@ impl Planner {
             || state.cluster() != self.state.cluster()
             || state.networks() != self.state.networks()
             || state.protection() != self.state.protection()
+            || state.disks() != self.state.disks()
         {
             *self = Self { leading_since: heard.leading_since, ..Self::default() };
         }

@@ -49,6 +49,7 @@
 
 pub mod backup;
 pub mod certificates;
+pub mod disks;
 pub mod founding;
 pub mod health;
 pub mod ingress;

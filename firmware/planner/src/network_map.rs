@@ -54,6 +54,7 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
         volumes: state.volumes().all().iter().map(|(id, it)| (*id, it.clone())).collect(),
         survey: state.supports(Feature::Volumes).then(|| state.volumes().survey().clone()),
         ingress: ingress::mapped(state).map(Into::into),
+        disks: state.disks().clone(),
     }
 }
 
@@ -71,6 +72,7 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
         || before.guests() != after.guests()
         || before.images() != after.images()
         || before.volumes() != after.volumes()
+        || before.disks() != after.disks()
         || (after.is_ingress_enabled() && before.may_alter_proxy(after))
         || changes.services.iter().any(|change| change.alters(mapped))
         || changes.tasks.iter().any(|change| {

@@ -107,7 +107,7 @@ fn spares(
 fn is_eligible(node: &Board<'_>, spec: &TaskSpec) -> bool {
     let total = node.node.description.resources;
     node.is_open()
-        && filter::meets(node.node, spec)
+        && filter::can_host(node, spec)
         && !filter::is_barred(node, spec)
         && spec.resources.reserved_memory_bytes <= total.memory_bytes
         && spec.resources.reserved_nano_cpus <= total.nano_cpus

@@ -5,7 +5,7 @@ use std::{io, path::Path};
 use bramble_cluster::{Labels, NetworkMap, NodeId, VolumeCopy, chain, path_on_node};
 use bramble_containers::{
     ANONYMOUS_LABEL, CreateVolumeError, HeldVolume, HoldError, VolumeError, VolumeIdentity,
-    create_host_path, probe_volume,
+    create_host_path, is_disk_missing, probe_volume,
 };
 use bramble_engine::{Engine, Event};
 use bramble_planner::volumes::{LocalCopy, paths_to_probe};
@@ -47,6 +47,7 @@ impl Disk {
         let recorded = |name: &str| {
             map.volumes.values().find(|it| it.node == self.node && it.copy.name == name)
         };
+        let layout = self.engine.keeper().layout();
         let mut volumes = self.engine.volumes().list().await;
         // Anonymous volumes come and go with their containers, unless a service names one.
         volumes.retain(|it| {
@@ -64,7 +65,25 @@ impl Disk {
                 // An I/O error is no evidence that the volume is gone.
                 recorded(&name).filter(|it| it.is_usable()).map(|it| it.copy.clone())
             });
+            let is_used = recorded(&name).is_some_and(|it| !it.users.is_empty());
+            let (layout, is_disk) =
+                (layout.clone(), copy.as_ref().is_some_and(|it| it.is_mount && !it.is_shared));
+            // Its tasks wait, and do not use up their restarts.
+            if is_used && is_disk && blocking(move || is_disk_missing(&layout, &name)).await {
+                continue;
+            }
             copies.extend(copy.map(|copy| LocalCopy { copy, is_untouched }));
+        }
+        // The catalog would forget a missing volume without users, and a new service would start empty.
+        if layout.diskless_marker().exists() {
+            let own = map.volumes.values().filter(|it| it.node == self.node && it.users.is_empty());
+            let kept = own.filter(|it| {
+                it.is_usable() && copies.iter().all(|found| found.copy.name != it.copy.name)
+            });
+            let kept = Vec::from_iter(
+                kept.map(|it| LocalCopy { copy: it.copy.clone(), is_untouched: false }),
+            );
+            copies.extend(kept);
         }
         (copies, warnings)
     }

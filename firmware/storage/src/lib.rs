@@ -1,4 +1,5 @@
-//! I/O on the data in a node's volumes: backups, restores, migration and replication.
+//! I/O on the data in a node's volumes: backups, restores, migration and replication, and the disks
+//! and shares that hold it.
 //!
 //! `planner` decides what to do and when. This crate does it, and `api` only translates HTTP.
 //!
@@ -8,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 pub mod backup;
+pub mod disks;
 pub mod mirror;
 pub mod transfer;
 

@@ -116,9 +116,14 @@ impl Reconciler {
                     .any(|user| map.services.values().any(|name| *name == user.service))
         };
         let missing = own.filter(|it| it.state == VolumeState::Missing && is_wanted(it));
-        memory.warnings.extend(
-            missing.map(|it| format!("volume {} is missing: {}", it.copy.name, it.remedy())),
-        );
+        let is_diskless = self.disk.engine.keeper().layout().diskless_marker().exists();
+        memory.warnings.extend(missing.filter(|_| !is_diskless).map(|it| {
+            let name = &it.copy.name;
+            match it.copy.is_mount || map.disks.values().any(|disk| disk.overlaps(name)) {
+                true => format!("volume {name} is missing: check that its disk is connected"),
+                false => format!("volume {name} is missing: {}", it.remedy()),
+            }
+        }));
         let basis = ReportBasis::new(node, map, &copies);
         if basis != memory.reported {
             let copies = copies.into_iter().map(|local| local.copy).collect();

@@ -6,7 +6,7 @@ use bramble_tests::figures;
 
 use super::{
     cluster::Cluster,
-    faults::{FAULTS, Fault, Round},
+    faults::{FAULTS, Fault, Round, USB_NODE},
 };
 use crate::dice::{Dice, fresh_seed};
 
@@ -21,7 +21,8 @@ fn no_acknowledged_row_is_lost() {
     let faults = env::var("BRAMBLE_REPLICATION_FAULTS").unwrap_or_else(|_| DEFAULT.to_owned());
     let faults = schedule(&faults, &mut dice);
     println!("{} faults, BRAMBLE_REPLICATION_SEED={seed}", faults.len());
-    let mut cluster = Cluster::start(seed);
+    let has_disk = faults.iter().any(|fault| fault.name.starts_with("unplug"));
+    let mut cluster = Cluster::start_on_disks(seed, if has_disk { &[USB_NODE] } else { &[] });
     cluster.deploy_group();
     cluster.settle();
     let mut missed = 0;

@@ -23,6 +23,7 @@ use crate::{
     machine::{Machine, Settings},
     segment::Segment,
     three_boards::start_together,
+    usb_disk::UsbDisk,
 };
 
 /// BusyBox and SQLite.
@@ -46,10 +47,44 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn start(seed: u64) -> Self {
+        Self::start_with(seed, |_, _, _| {})
+    }
+
+    /// Each of these nodes keeps its data on the first of two USB disks, named by [`disk`].
+    pub fn start_on_disks(seed: u64, nodes: &[u8]) -> Self {
+        let mut cluster = Self::start_with(seed, |folder, node, settings| {
+            let disks = [(disk(node), 2048), (format!("spare{node}"), 64)];
+            let disks = disks.map(|(name, size)| UsbDisk::blank(folder, &name, size));
+            settings.disks.extend(disks.into_iter().filter(|_| nodes.contains(&node)));
+        });
+        for &node in nodes {
+            let (host, ssd) = (name(node), disk(node));
+            let device = cluster.until("the disk is listed", || cluster.device_of_disk(node));
+            cluster.bramble(&format!("disk erase {host} {device} --confirm {host}/{device}"));
+            cluster.bramble(&format!("disk adopt {ssd} {host} {device}"));
+            cluster.bramble(&format!("disk move-data {host} --to {ssd} --yes --detach"));
+            cluster.boards.get_mut(&node).expect("a node").follow_reboot();
+            let is_moved = "test -d /proc/1/root/data/disks/*/.bramble-data-*/images";
+            cluster.until("the probe runs from the disk", || cluster.try_shell(node, is_moved));
+            cluster.wait_for_voters();
+        }
+        cluster
+    }
+
+    /// The device name of the disk with a node's data.
+    pub fn device_of_disk(&self, node: u8) -> Option<String> {
+        let all = self.get(node, "/bramble/node-disks");
+        let mut devices = all["Devices"].as_array()?.iter();
+        let found = devices.find(|it| it["Size"] == 2048_u64 << 20 && it["Usage"] != "boot disk");
+        Some(found?["Name"].as_str()?.to_owned())
+    }
+
+    /// `adjust` gets the test's directory, a node's number and its settings.
+    pub fn start_with(seed: u64, adjust: impl Fn(&Path, u8, &mut Settings)) -> Self {
         let segment = Segment::new();
         println!("console logs: {}", segment.folder().display());
         write_image(segment.folder());
-        let boards = start_together([1, 2].map(|node| board(&segment, node, seed)).into());
+        let boards = start_together([1, 2].map(|node| board(&segment, node, seed, &adjust)).into());
         let has_joined = || boards.iter().any(|board| board.console().says(HAS_STANDBY));
         wait_at(PACE, "the nodes form one cluster", TIMEOUT, String::new, has_joined);
         let (computer, ledger) = (Computer::new(&segment), Ledger::listen(&segment));
@@ -70,7 +105,7 @@ impl Cluster {
 
     /// Starts a node with a blank card.
     pub fn add(&mut self, node: u8, seed: u64) {
-        let board = start_together(vec![board(&self.segment, node, seed)]).remove(0);
+        let board = start_together(vec![board(&self.segment, node, seed, |_, _, _| {})]).remove(0);
         self.boards.insert(node, board);
         self.prepare(node);
     }
@@ -237,14 +272,25 @@ pub fn name(node: u8) -> String {
     format!("board{node}")
 }
 
-fn board(segment: &Segment, node: u8, seed: u64) -> Machine {
-    let settings = Settings {
+/// The name of a node's USB disk.
+pub fn disk(node: u8) -> String {
+    format!("ssd{node}")
+}
+
+fn board(
+    segment: &Segment,
+    node: u8,
+    seed: u64,
+    adjust: impl Fn(&Path, u8, &mut Settings),
+) -> Machine {
+    let mut settings = Settings {
         has_faulty_card: true,
         // Programs start about three times as fast under QEMU at fixed addresses.
         words: "norandmaps".to_owned(),
         seed: seed.rotate_left(node.into()),
         ..Settings::default()
     };
+    adjust(segment.folder(), node, &mut settings);
     let board = Machine::with(segment, node, settings);
     let (name, key) = (name(node), segment.key());
     let config = format!("[board]\nhostname = '{name}'\n[cluster]\nkey = '{key}'\n{OWNER}");

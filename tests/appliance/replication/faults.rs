@@ -3,11 +3,18 @@
 use std::{thread, time::Duration};
 
 use super::{
-    cluster::{Cluster, name},
+    cluster::{Cluster, disk, name},
     witness,
     workload::{UPLOADS, VOLUME},
 };
-use crate::{dice::Dice, faulty_card::Disk};
+use crate::{
+    dice::Dice,
+    faulty_card::Disk,
+    machine::{API_READY, BOOT, Machine},
+};
+
+/// The node that keeps its data on a USB disk, in campaigns that unplug it.
+pub const USB_NODE: u8 = 2;
 
 pub struct Fault {
     pub name: &'static str,
@@ -26,7 +33,7 @@ pub const FAULTS: &[Fault] = &[
     fault("cut-secondary", 1, |it| it.cut(it.secondary)),
     fault("cut-both", 2, |it| it.cut_both()),
     fault("cut-both-slow-secondary", 1, |it| it.cut_both_with_slow_secondary()),
-    fault("isolate-primary", 4, |it| it.isolate(it.primary)),
+    fault("isolate-primary", 3, |it| it.isolate(it.primary)),
     fault("isolate-secondary", 3, |it| it.isolate(it.secondary)),
     fault("split", 3, |it| it.split()),
     fault("one-way", 3, |it| it.one_way()),
@@ -34,12 +41,14 @@ pub const FAULTS: &[Fault] = &[
     fault("crash-primary", 3, |it| it.crash(it.primary)),
     fault("crash-secondary", 2, |it| it.crash(it.secondary)),
     fault("crash-witness", 2, |it| it.crash_witness()),
-    fault("slow-primary", 3, |it| it.slow_down(it.primary)),
+    fault("slow-primary", 2, |it| it.slow_down(it.primary)),
     fault("slow-secondary", 2, |it| it.slow_down(it.secondary)),
     fault("fail-primary", 1, |it| it.break_disk(it.primary, Disk::Failing)),
     fault("fail-secondary", 1, |it| it.break_disk(it.secondary, Disk::Failing)),
     fault("hang-primary", 1, |it| it.break_disk(it.primary, Disk::Hung)),
     fault("hang-secondary", 1, |it| it.break_disk(it.secondary, Disk::Hung)),
+    fault("unplug-primary", 1, |it| it.unplug(it.primary)),
+    fault("unplug-secondary", 1, |it| it.unplug(it.secondary)),
     fault("corrupt-secondary", 1, |it| it.corrupt_secondary()),
     fault("full-primary", 1, |it| it.fill_disk(it.primary)),
     fault("full-secondary", 1, |it| it.fill_disk(it.secondary)),
@@ -150,6 +159,31 @@ impl<'a> Round<'a> {
         self.cluster.boards[&node].set_disk(disk);
         let has_continued = self.cluster.continues_on(self.cluster.other(node));
         self.cut_briefly(node) && has_continued
+    }
+
+    /// Pulls the USB disk out, after a handover if another node has that role. The node reboots, and
+    /// gets its disk back either while it waits for it or after it has started without.
+    fn unplug(&mut self, role: u8) -> bool {
+        if role != USB_NODE {
+            self.cluster.bramble("stack test-failover app");
+            self.cluster.settle();
+        }
+        self.board().set_plugged(&disk(USB_NODE), false);
+        let has_continued = self.cluster.continues_on(self.cluster.other(USB_NODE));
+        let (console, is_late) = (self.board().follow_reboot(), self.dice.below(2) == 0);
+        if is_late {
+            console.wait_for(API_READY, BOOT * 2);
+            self.cluster.wait_for_voters();
+        }
+        self.board().set_plugged(&disk(USB_NODE), true);
+        if is_late {
+            self.board().follow_reboot();
+        }
+        has_continued
+    }
+
+    fn board(&mut self) -> &mut Machine {
+        self.cluster.boards.get_mut(&USB_NODE).expect("a node")
     }
 
     /// Changes the last block, which the file system does not use.

@@ -43,9 +43,9 @@ checksum_copy() {
     done
 }
 
-# Takes all free space of the data partition for $1 seconds.
+# Takes all free space of the disk with the copies for $1 seconds.
 fill_disk() {
-    local file=/proc/1/root/data/filler
+    local file=/proc/1/root/data/bramble/images/filler
     fallocate -l $(($(stat -f -c '%a * %S' "${file%/*}") - (2 << 20))) "$file" && sleep "$1" && rm "$file"
 }
 

@@ -8,7 +8,7 @@ use super::{
     cluster::Cluster,
     workload::{PLAIN, VOLUME},
 };
-use crate::{dice::fresh_seed, facts::written};
+use crate::{dice::fresh_seed, facts::written, faulty_card::Disk};
 
 /// Long enough for the volume's file system, and then the card's, to write back.
 const REST: Duration = Duration::from_secs(45);
@@ -43,15 +43,43 @@ fn the_costs_of_replication_and_failover() {
     }
 }
 
+#[test]
+fn the_outages_of_three_volumes() {
+    let mut cluster = Cluster::start(fresh_seed());
+    cluster.deploy_group();
+    cluster.ledger.state().is_busy = true;
+    cluster.settle();
+    // After a handover, both nodes have run the task.
+    cluster.bramble("stack test-failover app");
+    let primary = cluster.settle();
+    let warm = outage(&mut cluster, primary);
+    figures::tell("replication-group-failover", warm, "s");
+    let primary = cluster.settle();
+    figures::tell("replication-cold-survivor", outage(&mut cluster, primary) / warm, "times");
+
+    let primary = cluster.settle();
+    cluster.wait_for_voters();
+    let first = cluster.rows() - 1;
+    cluster.boards[&primary].set_disk(Disk::Hung);
+    assert!(cluster.continues_on(cluster.other(primary)), "the surviving copy was stale");
+    figures::tell("replication-hung-disk", longest_gap(&cluster, first), "s");
+}
+
 /// Cuts a node's power, and returns the longest time between two commits.
 fn outage(cluster: &mut Cluster, node: u8) -> f64 {
     cluster.wait_for_voters();
     let first = cluster.rows() - 1;
     cluster.cut_power(node);
     assert!(cluster.continues_on(cluster.other(node)), "the surviving copy was stale");
-    let times: Vec<_> = cluster.ledger.state().acknowledged.values().map(|it| it.1).collect();
+    let gap = longest_gap(cluster, first);
     cluster.audit();
     cluster.repair();
+    gap
+}
+
+/// The longest time between two commits since row number `first`.
+fn longest_gap(cluster: &Cluster, first: usize) -> f64 {
+    let times: Vec<_> = cluster.ledger.state().acknowledged.values().map(|it| it.1).collect();
     times[first..].windows(2).map(|pair| (pair[1] - pair[0]).as_secs_f64()).fold(0.0, f64::max)
 }
 

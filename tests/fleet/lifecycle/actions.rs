@@ -49,6 +49,7 @@ pub(super) const ACTIONS: &[Action] = &[
     interruptible("backup-volumes", 3, backups::back_up_volumes),
     interruptible("download", 2, backups::download),
     interruptible("backup-stack", 4, backups::back_up_stack),
+    plain("protect", 2, backups::protect),
     interruptible("backup-offsite", 2, backups::back_up_offsite),
     interruptible("restore-database", 1, |world| backups::restore_newest(world, DATABASE)),
     interruptible("restore-uploads", 1, |world| backups::restore_newest(world, UPLOADS)),

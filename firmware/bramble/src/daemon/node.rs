@@ -15,7 +15,9 @@ use bramble_agent::{Agent, AgentConfig};
 use bramble_api::Socket;
 use bramble_api_types::swarm::JoinTokens;
 use bramble_build::Builder;
-use bramble_cluster::{DISKLESS_LABEL, NodeDescription, REPLICATION_LABEL, Timestamp, chain};
+use bramble_cluster::{
+    DISKLESS_LABEL, DISKS_LABEL, NodeDescription, REPLICATION_LABEL, Timestamp, chain,
+};
 use bramble_config::Config;
 use bramble_containers::Keeper;
 use bramble_control::{
@@ -39,7 +41,7 @@ use bramble_node::{
     registries, status_file, uplink,
 };
 use bramble_peering::{BoxedStream, ClusterKey, Discovery, PORT, Peering, PeeringConfig, Protocol};
-use bramble_storage::{backup::BackupState, mirror};
+use bramble_storage::{backup::BackupState, disks, mirror};
 use futures_util::{FutureExt, TryFutureExt};
 use tokio::{
     runtime::Handle,
@@ -48,7 +50,7 @@ use tokio::{
 };
 use tracing::info;
 
-use self::tasks::{Tasks, serve_api, serve_dashboard, start_controllers};
+use self::tasks::{Tasks, serve_api, serve_dashboard, start_controllers, start_disks};
 use super::Daemon;
 use crate::appliance::services;
 
@@ -111,6 +113,7 @@ pub(crate) async fn run(
     tasks.spawn(async move { Ok(engine.supervise().await) });
     let control = control(daemon, &config, report.as_ref(), &parts, membership).await;
     start_controllers(daemon, &config, &parts, &control, &mut tasks);
+    start_disks(&parts, &control, &mut tasks);
     let router = serve_api(&config, &parts, &control, Arc::clone(&socket), &mut tasks)?;
     let dashboard_fingerprint =
         serve_dashboard(daemon, &config, &parts, &control, router, &mut tasks)?;
@@ -196,6 +199,8 @@ fn load_report(daemon: &Daemon, warnings: &HealthWarnings) -> Option<Report> {
 
 fn add_storage_labels(description: &mut NodeDescription, daemon: &Daemon) {
     description.engine_labels.insert(REPLICATION_LABEL.to_owned(), mirror::capability());
+    let mounted = disks::mounted_label(&daemon.layout());
+    description.engine_labels.extend(mounted.map(|names| (DISKS_LABEL.to_owned(), names)));
     if daemon.layout().diskless_marker().exists() {
         description.engine_labels.insert(DISKLESS_LABEL.to_owned(), "true".to_owned());
     }
@@ -385,6 +390,9 @@ async fn control(
         let tokens = bramble_peering::JoinTokens::of(cluster);
         JoinTokens { worker: tokens.worker.to_string(), manager: tokens.manager.to_string() }
     };
+    let boot_disk = report.and_then(|report| report.disk.as_ref()?.file_name()?.to_str());
+    let own = (peering.node_id(), peering.description().hostname);
+    let disks = disks::Disks::new(keeper.clone(), own, boot_disk.map(str::to_owned));
     let builder = Builder::new(engine.clone());
     builder.clean().await;
     Arc::new(Control {
@@ -401,6 +409,7 @@ async fn control(
         live: Live::default(),
         backups: BackupState::open(keeper.layout().data_dir()),
         mirrors: mirror::Mirrors::default(),
+        disks,
         usage: Default::default(),
         os_offer: watch::Sender::default(),
     })

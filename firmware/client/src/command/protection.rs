@@ -59,7 +59,11 @@ impl Protection {
                 );
                 Ok(())
             }
-            Self::Disable => client.delete(ROUTE, &Query::new()).await,
+            Self::Disable => {
+                client.delete(ROUTE, &Query::new()).await?;
+                eprintln!("disabled; the existing backups were kept");
+                Ok(())
+            }
         }
     }
 }

@@ -6,12 +6,22 @@ use anyhow::{Context, Result, bail};
 
 /// Prompts for confirmation. Without a terminal, fails and suggests `flag`.
 pub(super) fn is_agreed(question: &str, flag: &str) -> Result<bool> {
+    let answer = ask(question, " [y/N]", flag)?;
+    Ok(["y", "yes"].contains(&answer.to_ascii_lowercase().as_str()))
+}
+
+/// [`is_agreed`] for a confirmation that must be typed out.
+pub(super) fn typed(question: &str, flag: &str) -> Result<String> {
+    ask(question, "", flag)
+}
+
+fn ask(question: &str, choices: &str, flag: &str) -> Result<String> {
     if !io::stdin().is_terminal() {
         bail!("cannot prompt without a terminal: {question} Use {flag} to confirm");
     }
-    eprint!("{question} [y/N] ");
+    eprint!("{question}{choices} ");
     io::stderr().flush()?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).context("failed to read from the terminal")?;
-    Ok(["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str()))
+    Ok(answer.trim().to_owned())
 }

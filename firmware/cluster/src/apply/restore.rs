@@ -142,6 +142,7 @@ impl ClusterState {
             ingress_settings,
             acme,
             protection,
+            disks,
         } = part;
         if let Some(settings) = settings {
             let own = &self.cluster().ok_or_else(no_cluster)?.spec;
@@ -153,6 +154,7 @@ impl ClusterState {
         self.ingress_settings = ingress_settings.or_else(|| self.ingress_settings.take());
         self.acme = acme.or_else(|| self.acme.take());
         self.protection = protection.or_else(|| self.protection.take());
+        Arc::make_mut(&mut self.disks).extend(disks);
         // The password and credentials of the person who restores must keep working.
         self.owner_password = self.owner_password.take().or(password);
         for access in accesses {

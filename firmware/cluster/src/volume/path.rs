@@ -149,6 +149,9 @@ impl ClusterState {
         if root.contains("{{") {
             return Some("its path contains a template".to_owned());
         }
+        if let Some((name, _)) = self.disks().iter().find(|(_, it)| is_within(&it.path, root)) {
+            return Some(format!("it is or contains all of disk {name}"));
+        }
         if self.free_minor().is_none() {
             return Some("the cluster has reached its limit of replicated volumes".to_owned());
         }

@@ -163,7 +163,7 @@ pub(crate) fn expand(text: &str, values: &[(&str, &str)]) -> String {
     expanded + rest
 }
 
-pub(super) fn normalize(path: &str) -> String {
+pub(crate) fn normalize(path: &str) -> String {
     let mut parts = Vec::new();
     for part in path.split('/') {
         match part {
@@ -180,7 +180,7 @@ pub fn is_within(path: &str, tree: &str) -> bool {
     path.strip_prefix(tree).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-fn is_system(path: &str) -> bool {
+pub(crate) fn is_system(path: &str) -> bool {
     let is_below = |tree: &&str| is_within(path, tree);
     // Desktop systems mount removable disks below /run/media.
     !is_below(&"/run/media") && (SYSTEM_PATHS.contains(&path) || SYSTEM_TREES.iter().any(is_below))

@@ -12,7 +12,7 @@ use super::SpecError;
 use crate::{
     ContainerRequest, Layout, Namespace,
     board_paths::{self, BoardPath},
-    cgroups,
+    cgroups, disk_paths,
     volumes::{self, ANONYMOUS_LABEL, NewVolume},
 };
 
@@ -87,7 +87,8 @@ impl Mounts {
         }
         match board_paths::find(layout, Path::new(source)) {
             BoardPath::There(path) => Ok(path),
-            BoardPath::ToMake(path) => {
+            BoardPath::Unavailable(outage) => Err(SpecError::new(field, outage)),
+            BoardPath::ToMake(path) | BoardPath::Remote(path) => {
                 self.folders.push(path.clone());
                 Ok(path)
             }
@@ -138,6 +139,13 @@ impl Mounts {
                 };
                 let options = ["rbind", propagation, access];
                 self.entries.push(entry(&target, "bind", &source, &options));
+                let Some(directory) = mount.bound_path() else { return Ok(()) };
+                for rest in disk_paths::below(layout, &directory) {
+                    let path = format!("{directory}/{}", rest.display());
+                    let disk = self.board_path(layout, &format!("{field}.source"), &path)?;
+                    self.folders.push(source.join(&rest));
+                    self.entries.push(entry(target.join(rest), "bind", &disk, &options));
+                }
             }
             MountKind::Volume { name, labels, is_not_filled, options: device } => {
                 if !name.is_empty() && !volumes::is_name(name) {

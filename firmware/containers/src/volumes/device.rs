@@ -15,6 +15,7 @@ use nix::{
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 
 use super::disk::{self, Location};
+use crate::{DiskPath, Layout};
 
 /// The names of all options.
 const TYPE: &str = "type";
@@ -184,13 +185,23 @@ impl Device {
     }
 
     /// Mounts it for the volume in `home`, which is bound to that disk from then on.
-    pub(super) fn mount(mut self, home: &Path, target: &Path) -> Result<(), MountError> {
+    pub(super) fn mount(
+        mut self,
+        layout: &Layout,
+        home: &Path,
+        target: &Path,
+    ) -> Result<(), MountError> {
+        let is_bind = self.flags.contains(MsFlags::MS_BIND);
+        if let Some(on_disk) = DiskPath::of(layout, Path::new(&self.device)).filter(|_| is_bind) {
+            let refused = |source| MountError::Refused { device: self.device.clone(), source };
+            self.device = on_disk.accessible().map_err(refused)?.display().to_string();
+        }
         self.device = match disk::resolve(home, &self.device).map_err(MountError::Uuids)? {
             Location::Device(device) => device,
             Location::Missing(uuid) => return Err(MountError::MissingDisk { uuid }),
             Location::Several(devices) => return Err(MountError::SeveralDisks { devices }),
         };
-        self.negotiate(target)?;
+        self.negotiate("", target)?;
         disk::accept(home, &self.device).or_else(|error| {
             unmount(target)?;
             Err(MountError::Uuids(error))
@@ -199,8 +210,11 @@ impl Device {
 
     /// The kernel defaults to NFSv3, so unless a version is set, this tries the newest first, as
     /// mount helpers do.
-    fn negotiate(&self, target: &Path) -> Result<(), MountError> {
-        let options = self.with_address()?;
+    fn negotiate(&self, password: &str, target: &Path) -> Result<(), MountError> {
+        let mut options = self.with_address()?;
+        if !password.is_empty() {
+            options = format!("{options},password={}", password.replace(',', ",,"));
+        }
         if self.kind != "nfs" || names_version(&options) {
             return self.mount_with(&options, target);
         }
@@ -262,6 +276,21 @@ impl Device {
         options.push(&address);
         Ok(options.join(","))
     }
+}
+
+/// Mounts a block device or a share, with the `options` of a volume and an SMB `password`. Blocks.
+///
+/// # Errors
+/// If the kernel or the server refuses.
+pub fn mount_source(
+    (kind, source): (&str, &str),
+    options: &str,
+    password: &str,
+    target: &Path,
+) -> Result<(), MountError> {
+    let all = [(TYPE, kind), (DEVICE, source), (FLAGS, options)];
+    let device = Device::of(&all.map(|(key, value)| (key.to_owned(), value.to_owned())).into())?;
+    device.map_or(Ok(()), |device| device.negotiate(password, target))
 }
 
 /// The kernel tries only one address: the first that accepts a connection, or else the first.

@@ -3,29 +3,15 @@
 //! A volume learns the UUID when it is first mounted. A backup target may have several, for disks
 //! that are rotated.
 
-use std::{
-    fs::{self, File},
-    io,
-    os::unix::fs::{FileExt, FileTypeExt},
-    path::Path,
-};
+use std::{fs, io, path::Path};
 
 use bramble_durable::if_exists;
 
+use super::About;
+use crate::{FileSystem, Layout};
+
 /// The accepted UUIDs, one on each line, in the volume's directory.
 const UUIDS: &str = "disk-uuids";
-/// For ext2 to ext4, XFS, Btrfs, F2FS, NTFS, exFAT, FAT32 and FAT16: the offset and bytes of the
-/// signature, then the offset and length of the UUID. Shorter ones are little-endian serial numbers.
-const FORMATS: [(u64, &[u8], u64, usize); 8] = [
-    (1080, &[0x53, 0xef], 1128, 16),
-    (0, b"XFSB", 32, 16),
-    (0x1_0040, b"_BHRfS_M", 0x1_0020, 16),
-    (1024, &[0x10, 0x20, 0xf5, 0xf2], 1132, 16),
-    (3, b"NTFS", 72, 8),
-    (3, b"EXFAT", 100, 4),
-    (82, b"FAT32", 67, 4),
-    (54, b"FAT1", 39, 4),
-];
 
 /// The result of a search for a volume's disk.
 pub(crate) enum Location {
@@ -75,25 +61,21 @@ fn accepted(home: &Path) -> io::Result<Option<String>> {
     if_exists(fs::read_to_string(home.join(UUIDS)))
 }
 
-/// In lower-case hexadecimal digits; `None` unless it is a block device with a known file system.
 fn uuid(device: &str) -> Option<String> {
-    if !device.starts_with("/dev/") || !fs::metadata(device).ok()?.file_type().is_block_device() {
-        return None;
-    }
-    let file = File::open(device).ok()?;
-    let read = |offset, length| {
-        let mut bytes = vec![0; length];
-        file.read_exact_at(&mut bytes, offset).ok().map(|()| bytes)
-    };
-    let (.., offset, length) = FORMATS.into_iter().find(|(offset, signature, ..)| {
-        read(*offset, signature.len()).as_deref() == Some(signature)
-    })?;
-    let mut bytes = read(offset, length)?;
-    if length < 16 {
-        bytes.reverse();
-    }
-    let number = bytes.iter().fold(0, |number: u128, byte| number << 8 | u128::from(*byte));
-    Some(format!("{number:0digits$x}", digits = 2 * length))
+    FileSystem::on(device).map(|found| found.uuid)
+}
+
+/// The UUIDs of the disks that a volume accepts.
+pub fn accepted_uuids(layout: &Layout, name: &str) -> Vec<String> {
+    let uuids = accepted(&layout.volumes().join(name)).ok().flatten().unwrap_or_default();
+    uuids.lines().map(str::to_owned).collect()
+}
+
+/// Whether a volume is on a disk that is not connected. Blocks.
+pub fn is_disk_missing(layout: &Layout, name: &str) -> bool {
+    let home = layout.volumes().join(name);
+    let device = About::read(&home).options.remove("device");
+    device.is_some_and(|device| matches!(resolve(&home, &device), Ok(Location::Missing(_))))
 }
 
 /// Leaves out the members of RAID and mapped devices, and DRBD, whose reads can block.

@@ -78,7 +78,11 @@ impl Replacement {
         let (Some(parent), Some(last)) = (target.parent(), target.file_name()) else {
             return Err(unsuitable("it is the root directory"));
         };
-        if layout.data_dir().canonicalize()?.starts_with(&target) {
+        let mut entries = fs::read_dir(&target).into_iter().flatten().flatten();
+        if layout.data_dir().canonicalize()?.starts_with(&target)
+            || entries
+                .any(|it| it.file_name().to_string_lossy().starts_with(crate::DATA_DISK_PREFIX))
+        {
             return Err(unsuitable("it contains the node's data directory"));
         }
         let is_inside = key.is_some() && target.is_dir() && device::is_mounted(&target)?;

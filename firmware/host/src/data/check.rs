@@ -11,9 +11,13 @@ use std::{
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
+use crate::Places;
+
 /// How to run e2fsck.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Repair {
+pub enum Repair {
+    /// Safe repairs, and only if the file system is marked as having errors.
+    IfNeeded,
     /// Safe repairs only.
     Preen,
     /// All repairs.
@@ -33,11 +37,13 @@ const IO_ERRORS: [&str; 2] = ["Input/output error", "I/O error"];
 
 /// The file system could not be repaired.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum CheckError {
+pub enum CheckError {
     /// The program could not be run.
     #[error("failed to run {}", program.display())]
     Run {
+        /// Its path.
         program: PathBuf,
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -55,6 +61,7 @@ pub(super) enum CheckError {
 impl Repair {
     fn arguments(self) -> &'static [&'static str] {
         match self {
+            Self::IfNeeded => &["-p"],
             // Force a full check, because replaying the journal was not enough.
             Self::Preen => &["-f", "-p"],
             Self::Whole => &["-f", "-y"],
@@ -82,6 +89,22 @@ pub(super) fn repair(
     }
 }
 
+/// Checks an ext4 file system that is not mounted, and calls `pulse` meanwhile.
+///
+/// # Errors
+/// If errors remain.
+pub fn check(
+    places: &Places,
+    partition: &Path,
+    method: Repair,
+    pulse: &mut dyn FnMut(),
+) -> Result<(), CheckError> {
+    match method {
+        Repair::Whole => repair(&places.checker, partition, true, pulse).map(drop),
+        _ => run(&places.checker, partition, method, TIMEOUT, pulse),
+    }
+}
+
 fn run(
     program: &Path,
     partition: &Path,
@@ -94,7 +117,7 @@ fn run(
     let mut output = File::from(output.map_err(failed)?);
     // The output of a forced repair has no bound.
     let sink = || match repair {
-        Repair::Preen => output.try_clone().map(Stdio::from).map_err(failed),
+        Repair::IfNeeded | Repair::Preen => output.try_clone().map(Stdio::from).map_err(failed),
         Repair::Whole | Repair::FromCopy => Ok(Stdio::null()),
     };
     let mut command = Command::new(program);

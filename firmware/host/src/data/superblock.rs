@@ -14,12 +14,12 @@ const PROJECT_QUOTAS: u32 = 0x2100;
 
 /// The superblock fields that Bramble uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Superblock {
+pub(crate) struct Superblock {
     pub(super) block_bytes: u64,
     pub(super) blocks: u64,
     /// Whether the kernel found an error while it was mounted, now or before.
     pub(super) has_errors: bool,
-    pub(super) has_quotas: bool,
+    pub(crate) has_quotas: bool,
 }
 
 impl Superblock {

@@ -16,17 +16,20 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const SLOW: &str = "the data disk is slow, which delays cluster changes and leader elections: use \
                     a faster SD card or an SSD, or reduce other writes to it";
 
-/// Keeps these warnings and [`FULL_LABEL`] current for the disk that holds `data_dir`.
+/// Keeps these warnings and [`FULL_LABEL`] current for the disks that hold these directories.
 pub async fn watch(
-    data_dir: PathBuf,
+    directories: [PathBuf; 2],
     (manager, peering): (Manager, Peering),
     warnings: HealthWarnings,
 ) -> Infallible {
     let mut was_full = false;
     loop {
         warnings.set("slow_disk", Vec::from_iter(manager.is_disk_slow().then(|| SLOW.to_owned())));
-        let directory = data_dir.clone();
-        let measure = move || (room::shortage(&directory), room::is_full(&directory, was_full));
+        let all = directories.clone();
+        let measure = move || {
+            let is_full = all.iter().any(|directory| room::is_full(directory, was_full));
+            (all.iter().find_map(|directory| room::shortage(directory)), is_full)
+        };
         let (shortage, is_full) = bramble_threads::blocking(measure).await;
         if std::mem::replace(&mut was_full, is_full) != is_full {
             peering.set_label(FULL_LABEL, is_full.then(|| "true".to_owned()));

@@ -47,6 +47,7 @@ pub(super) fn choose(
         node.spec.availability == Availability::Active
             && is_free(node)
             && services.values().all(|service| meets(node, &service.spec.task))
+            && services.values().all(|it| state.unmounted_disk(node, &it.spec.task).is_none())
     });
     let target = lost.and_then(|lost| target_of(state, lost));
     let best = suitable.min_by_key(|node| {

@@ -82,5 +82,5 @@ fn reconcile_slot<'a>(
 pub(super) fn is_wanted(service: &Service, board: &Board<'_>) -> bool {
     board.node.spec.availability != Availability::Drain
         && !board.node.has_left
-        && filter::meets(board.node, &service.spec.task)
+        && filter::can_host(board, &service.spec.task)
 }

@@ -208,7 +208,7 @@ fn departure(view: &View<'_>, service: &Service, task: &Task) -> Option<Departur
         return Some(Departure::Leaving);
     }
     let wanted = &service.spec.task;
-    let is_fit = filter::meets(board.node, &task.spec)
+    let is_fit = filter::can_host(board, &task.spec)
         && (is_rolling(service) || filter::meets(board.node, wanted));
     (!is_fit).then_some(Departure::Displaced)
 }

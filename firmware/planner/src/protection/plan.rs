@@ -108,6 +108,7 @@ pub fn measured_names(state: &ClusterState, stack: &str) -> BTreeSet<String> {
         volumes.filter(|volume| volume.replication.is_none()).map(|it| it.copy.name.clone());
     plain
         .chain(state.services_of(stack).flat_map(|service| service.spec.task.bound_paths()))
+        .filter(|name| state.disk_at(name).is_none_or(|(_, disk)| !disk.is_share()))
         .collect()
 }
 
@@ -185,7 +186,16 @@ impl Plan {
     /// The cluster does not track read-only bind mounts, but a task cannot start without them.
     fn add_inputs(&mut self, state: &ClusterState, stack: &str, facts: &Facts) {
         for service in state.services_of(stack) {
-            let Some(node) = node_of(state, service) else { continue };
+            let Some(node) = node_of(state, service) else {
+                let (name, spec) = (&service.spec.name, &service.spec.task);
+                let has_data = spec.writes_data() || spec.bound_paths().next().is_some();
+                if has_data && !service.is_stopped && state.tasks_of(service.id).next().is_some() {
+                    self.ties.push(format!(
+                        "{name} has not been placed, so its data is unknown: see `bramble why {name}`"
+                    ));
+                }
+                continue;
+            };
             for path in service.spec.task.bound_paths() {
                 let is_left_out = self.policy.leaves_out(&path);
                 let name = if is_left_out { path } else { state.import_root(&path) };

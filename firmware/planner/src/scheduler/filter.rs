@@ -15,7 +15,7 @@ use crate::{
 
 /// Why a node can not take a task. The order is that of the explanation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Refusal {
+enum Refusal<'a> {
     Down,
     NotReady,
     Leaving,
@@ -28,6 +28,8 @@ enum Refusal {
     Diskless,
     /// It does not have the device with this index.
     Device(usize),
+    /// It has not mounted this disk or share.
+    Disk(&'a str),
     /// It can not be on an encrypted network of the task.
     Encryption,
     /// The slot's last task still uses its local volume there.
@@ -92,7 +94,7 @@ impl<'a> Demand<'a> {
     /// Says in one line why no node takes it.
     pub(super) fn explain(&self, view: &View<'_>, counts: &TaskCounts) -> String {
         let boards = &view.boards;
-        let mut refused: BTreeMap<Refusal, (usize, Resources)> = BTreeMap::new();
+        let mut refused: BTreeMap<Refusal<'_>, (usize, Resources)> = BTreeMap::new();
         for index in self.boards(boards) {
             let Some(refusal) = self.refusal(boards, index, counts) else { continue };
             let (count, free) = refused.entry(refusal).or_default();
@@ -111,12 +113,17 @@ impl<'a> Demand<'a> {
     }
 
     /// Why a node can not take it; `None` if it can. A task and its successor count as one.
-    fn refusal(&self, boards: &[Board<'_>], index: usize, counts: &TaskCounts) -> Option<Refusal> {
+    fn refusal<'b>(
+        &self,
+        boards: &[Board<'b>],
+        index: usize,
+        counts: &TaskCounts,
+    ) -> Option<Refusal<'b>> {
         let (board, service, spec) = (&boards[index], self.service, self.spec);
         if matches!(self.slot, Slot::Node(node) if node != board.node.id) {
             return Some(Refusal::NotReady);
         }
-        condition(board).or_else(|| unfitness(board.node, spec)).or_else(|| {
+        condition(board).or_else(|| hindrance(board, spec)).or_else(|| {
             let free = board.free();
             let limit = spec.placement.max_replicas_per_node;
             let in_slot: u32 = self.occupied.iter().map(|it| u32::from(*it == index)).sum();
@@ -145,7 +152,7 @@ pub(crate) fn fits_in_place_of(board: &Board<'_>, spec: &TaskSpec, old: &TaskSpe
     let free = board.free();
     let (new, old) = (&spec.resources, &old.resources);
     condition(board).is_none()
-        && meets(board.node, spec)
+        && can_host(board, spec)
         && !is_barred(board, spec)
         && new.reserved_memory_bytes <= free.memory_bytes.saturating_add(old.reserved_memory_bytes)
         && new.reserved_nano_cpus <= free.nano_cpus.saturating_add(old.reserved_nano_cpus)
@@ -175,7 +182,7 @@ pub(crate) fn group_obstacle(node: &Board<'_>, services: &[&Service]) -> Option<
             taken.map(|(port, protocol)| Refusal::Port(port, protocol))
         };
         let barred = is_barred(node, spec).then_some(Refusal::Encryption);
-        if let Some(refusal) = unfitness(node.node, spec).or(barred).or(shortage) {
+        if let Some(refusal) = hindrance(node, spec).or(barred).or(shortage) {
             return Some(format!("{name} cannot run there: {}", clause(refusal, None, free, spec)));
         }
         let is_idle = service.is_stopped || service.spec.mode.is_job();
@@ -196,7 +203,7 @@ pub(crate) fn is_barred(board: &Board<'_>, spec: &TaskSpec) -> bool {
     board.node.description.tunnel_key.is_none() && named.any(|it| it.spec.is_encrypted())
 }
 
-fn condition(board: &Board<'_>) -> Option<Refusal> {
+fn condition(board: &Board<'_>) -> Option<Refusal<'static>> {
     match board.state {
         NodeState::Down => return Some(Refusal::Down),
         NodeState::Unknown => return Some(Refusal::NotReady),
@@ -209,7 +216,18 @@ fn condition(board: &Board<'_>) -> Option<Refusal> {
     }
 }
 
-fn unfitness(node: &Node, spec: &TaskSpec) -> Option<Refusal> {
+fn hindrance<'a>(board: &Board<'a>, spec: &TaskSpec) -> Option<Refusal<'a>> {
+    let unmounted = || board.cluster.unmounted_disk(board.node, spec);
+    unfitness(board.node, spec).or_else(|| unmounted().map(|name| Refusal::Disk(name)))
+}
+
+/// Whether a node [`meets`] a task's requirements and has mounted its disks. Disks come and go, so
+/// only `meets` may decide which node's files a path means.
+pub(crate) fn can_host(board: &Board<'_>, spec: &TaskSpec) -> bool {
+    hindrance(board, spec).is_none()
+}
+
+fn unfitness(node: &Node, spec: &TaskSpec) -> Option<Refusal<'static>> {
     let placement = &spec.placement;
     let unmet = placement.constraints.iter().position(|constraint| !holds(node, constraint));
     if let Some(index) = unmet {
@@ -275,7 +293,7 @@ fn architecture(name: &str) -> &str {
 }
 
 /// Describes a rejection by `count` nodes, or by a single node named earlier.
-fn clause(refusal: Refusal, count: Option<usize>, free: Resources, spec: &TaskSpec) -> String {
+fn clause(refusal: Refusal<'_>, count: Option<usize>, free: Resources, spec: &TaskSpec) -> String {
     let is_one = count.is_none_or(|count| count == 1);
     let nodes = count.map_or_else(|| "this node".to_owned(), |count| counted(count, "node"));
     let at_most = if is_one { "" } else { "at most " };
@@ -301,6 +319,7 @@ fn clause(refusal: Refusal, count: Option<usize>, free: Resources, spec: &TaskSp
             Some(device) => format!("device {} is missing on {nodes}", device.source),
             None => format!("{are} ineligible"),
         },
+        Refusal::Disk(name) => format!("disk {name} is not mounted on {nodes}"),
         Refusal::Encryption => {
             format!("its encrypted network needs WireGuard, which is missing on {nodes}")
         }

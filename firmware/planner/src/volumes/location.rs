@@ -53,6 +53,10 @@ impl<'a> Locator<'a> {
         if let Some(path) = self.state.abandoned_path(self.spec) {
             return Err(Wait::Blocked(format!("waits for {path}, which is being converted")));
         }
+        let mut disks = self.state.disks_of(self.spec);
+        if let Some(outage) = disks.find_map(|(name, disk)| self.state.disk_outage(name, disk)) {
+            return Err(Wait::Blocked(outage));
+        }
         let sources = self.volumes.sources(self.service, self.spec, self.slot);
         let Some(first) = sources.first() else { return Ok(Location::default()) };
         if !self.volumes.is_tracked() {
@@ -343,7 +347,10 @@ impl<'a> Locator<'a> {
         }) {
             let (service, theirs) = rest.swap_remove(index);
             names.extend(theirs.into_iter().map(|source| source.name));
-            nodes.retain(|node| meets(node, &service.spec.task));
+            let spec = &service.spec.task;
+            nodes.retain(|node| {
+                meets(node, spec) && self.state.unmounted_disk(node, spec).is_none()
+            });
         }
         let held = names.iter().flat_map(|name| self.volumes.named(name)).filter(|it| {
             let has_data = !it.users.is_empty() || !(it.copy.is_empty || it.copy.is_shared);

@@ -75,7 +75,9 @@ pub fn plan_move<'a>(
             if service.spec.mode.is_global() {
                 return Err(MoveError::Global(service.spec.name.clone(), name));
             }
-            if !meets(to, &service.spec.task) {
+            if !meets(to, &service.spec.task)
+                || state.unmounted_disk(to, &service.spec.task).is_some()
+            {
                 return Err(MoveError::Constraint(service.spec.name.clone(), host));
             }
         }
@@ -95,8 +97,12 @@ pub fn best_node_for(state: &ClusterState, volume: &Volume) -> Option<NodeId> {
         let local = state.volumes().local(&volume.copy.name, node.id);
         local.is_none_or(|local| local.copy.id == volume.copy.id && local.replication.is_none())
     };
-    let is_suitable =
-        |node: &Node| node.has_disk() && services.iter().all(|it| meets(node, &it.spec.task));
+    let is_suitable = |node: &Node| {
+        node.has_disk()
+            && services.iter().all(|it| {
+                meets(node, &it.spec.task) && state.unmounted_disk(node, &it.spec.task).is_none()
+            })
+    };
     let nodes = state.nodes().values().filter(|it| is_active(it) && is_free(it) && is_suitable(it));
     let targets: Vec<_> = group.iter().filter_map(|volume| target_of(state, volume)).collect();
     let best = nodes.min_by_key(|node| {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bramble_cluster::{Labels, NodeId, VolumeCopy, VolumeId, VolumeState, path_on_node};
-use bramble_containers::{HeldVolume, VolumeStore, host_path, probe_volume};
+use bramble_containers::{DiskPath, HeldVolume, VolumeStore, host_path, probe_volume};
 use bramble_planner::backup::{LOCKED_KEY, effective_labels, scheduled_stacks};
 use tokio::{sync::Mutex, time::timeout};
 
@@ -181,9 +181,12 @@ impl Backups {
         let (map, node) = (self.cluster.map(), self.cluster.node());
         let path = path_on_node(name, node, map.boards.get(&node).map_or("", |it| &it.hostname));
         let layout = self.engine.keeper().layout();
-        host_path(layout, Path::new(&path)).unwrap_or_else(|| match layout.paths() {
-            paths if paths.is_dir() => paths.join(path.trim_start_matches('/')),
-            _ => path.into(),
+        let on_disk = DiskPath::of(layout, Path::new(&path)).map(|it| it.path);
+        on_disk.or_else(|| host_path(layout, Path::new(&path))).unwrap_or_else(|| {
+            match layout.paths() {
+                paths if paths.is_dir() => paths.join(path.trim_start_matches('/')),
+                _ => path.into(),
+            }
         })
     }
 

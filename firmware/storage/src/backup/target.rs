@@ -9,6 +9,7 @@ use std::{
 };
 
 use bramble_cluster::{BackupName, BackupTarget, Labels, NodeId};
+use bramble_containers::{DiskPath, Layout};
 use futures_util::{StreamExt, stream};
 use tokio::time::timeout;
 
@@ -112,7 +113,10 @@ impl Backups {
         may_create: bool,
     ) -> Result<Repository> {
         let (name, folder) = match target.clone() {
-            BackupTarget::Folder(path) => return on_thread(move || open_directory(&path)).await,
+            BackupTarget::Folder(path) => {
+                let layout = self.engine.keeper().layout().clone();
+                return on_thread(move || open_directory(&layout, &path, may_create)).await;
+            }
             BackupTarget::Volume { name, folder, .. } => (name, Path::new("/").join(folder)),
         };
         if self.engine.volumes().find(&name).await.is_none() {
@@ -157,9 +161,15 @@ pub(super) async fn write(
     on_thread(move || repository.store(name, keep, data).map_err(failed)).await
 }
 
-/// A missing directory is not created: it usually means that a disk is not mounted.
-fn open_directory(path: &str) -> Result<Repository> {
-    match File::open(format!("{path}/.")) {
+/// A missing directory usually means that a disk is not mounted, so it is created only on an adopted
+/// disk or a share.
+fn open_directory(layout: &Layout, path: &str, may_create: bool) -> Result<Repository> {
+    let on_disk = DiskPath::of(layout, Path::new(path)).map(DiskPath::accessible).transpose();
+    let on_disk = on_disk.map_err(|error| BackupError::NotFound(error.to_string()))?;
+    if let Some(directory) = on_disk.as_ref().filter(|_| may_create) {
+        std::fs::create_dir_all(directory).map_err(cannot(format!("create {path}")))?;
+    }
+    match File::open(on_disk.unwrap_or_else(|| path.into()).join(".")) {
         Ok(directory) => Ok(Repository::new(directory.into(), None)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(BackupError::NotFound(
             format!("directory {path} does not exist: check that its disk is mounted"),

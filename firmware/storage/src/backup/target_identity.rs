@@ -6,6 +6,7 @@
 use std::{fs, os::unix::fs::MetadataExt, path::Path};
 
 use bramble_cluster::BackupTarget;
+use bramble_containers::{DiskPath, Layout};
 
 use super::{
     context::{Backups, on_thread},
@@ -52,10 +53,11 @@ impl Backups {
             && self.can_be_mounted(target).await
             && self.is_own_disk(target).await;
         let (failed, named) = (cannot(format!("read {location}")), target.clone());
+        let layout = self.engine.keeper().layout().clone();
         let (is_recognized, repository) = on_thread(move || {
             let is_recognized = match markers {
                 Some(markers) => repository.has_any(markers.keys()),
-                None if needs_backups || awaits_mount(&named) => {
+                None if needs_backups || awaits_mount(&layout, &named) => {
                     repository.list().map(|stored| !stored.is_empty())
                 }
                 None => Ok(true),
@@ -120,8 +122,11 @@ impl Backups {
 }
 
 /// Whether a directory is meant to be on a disk or share that is not mounted. Blocks.
-fn awaits_mount(target: &BackupTarget) -> bool {
+fn awaits_mount(layout: &Layout, target: &BackupTarget) -> bool {
     let BackupTarget::Folder(path) = target else { return false };
+    if let Some(on_disk) = DiskPath::of(layout, Path::new(path)) {
+        return on_disk.outage.is_some();
+    }
     let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
     let table = fs::read_to_string("/etc/fstab").unwrap_or_default();
     mount_points(&table, Path::new(path))

@@ -189,6 +189,9 @@ impl LocalCopy {
         placed: Version,
         continues_here: bool,
     ) -> Result<(), CopyError> {
+        if self.layout.diskless_marker().exists() {
+            return Err(io::Error::other("the node's data disk is not connected").into());
+        }
         let record = self.record()?;
         if record.as_ref().is_some_and(|it| it.placed > placed) {
             return Ok(());

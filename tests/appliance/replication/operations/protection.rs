@@ -1,4 +1,5 @@
-//! One command protects a stack whose Compose file knows nothing of replication.
+//! One command protects a stack whose Compose file knows nothing of replication. Both nodes keep
+//! their data on USB disks.
 
 use std::fs;
 
@@ -13,7 +14,7 @@ fn deploy(cluster: &Cluster) {
 
 #[test]
 fn a_protected_stack_survives_a_power_cut_a_handover_and_the_end_of_its_policy() {
-    let mut cluster = Cluster::start(fresh_seed());
+    let mut cluster = Cluster::start_on_disks(fresh_seed(), &[1, 2]);
     cluster.ledger.state().is_spread = true;
     fs::create_dir(cluster.segment.folder().join("uploads")).expect("a directory");
     deploy(&cluster);
@@ -32,13 +33,19 @@ fn a_protected_stack_survives_a_power_cut_a_handover_and_the_end_of_its_policy()
     cluster.audit();
     assert_eq!(status(&cluster).trim(), "app:yes:nothing");
 
+    let device = cluster.device_of_disk(primary);
     println!("cutting the power of board{primary}");
     cluster.cut_power(primary);
     assert!(cluster.continues_on(cluster.other(primary)));
     cluster.audit();
     assert_eq!(status(&cluster).trim().split(':').nth(1), Some("no"));
+    cluster.boards.get_mut(&primary).expect("a node").swap_disks();
     cluster.repair();
     cluster.settle();
+    assert_ne!(
+        cluster.until("the disk is listed", || cluster.device_of_disk(primary)),
+        device.expect("a disk")
+    );
 
     deploy(&cluster);
     println!("{}", cluster.bramble("stack test-failover app"));

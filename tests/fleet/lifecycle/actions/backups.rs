@@ -49,6 +49,19 @@ pub(super) fn back_up_stack(world: &mut World) -> Option<Effect> {
     Some(world.unchanged())
 }
 
+/// A lab cannot replicate, so the policy only backs up, and must not promise a failover.
+pub(super) fn protect(world: &mut World) -> Option<Effect> {
+    world.stack.complete()?;
+    if world.random.percent(50) {
+        world.run("bramble stack protect shop --yes --detach --schedule @yearly");
+        world.run("bramble stack unprotect shop");
+    }
+    world.perform("bramble stack protect shop --yes --schedule @yearly");
+    record_printed(world, Kind::Stack);
+    world.refuse("bramble stack test-failover shop", "cannot fail over");
+    Some(world.unchanged())
+}
+
 pub(super) fn back_up_offsite(world: &mut World) -> Option<Effect> {
     world.stack.complete()?;
     let line = if world.is_offsite_enabled {

@@ -8,7 +8,9 @@ PACKAGE_INSTALL = "bramble-init bramble-card kernel-modules ${BRAMBLE_FIRMWARE}"
 PACKAGE_INSTALL += "${@bb.utils.contains('COMBINED_FEATURES', 'wifi', 'wpa-supplicant wireless-regdb-static', '', d)}"
 # Replicated volumes need drbdsetup-84 and drbdmeta, whose recipe is outside OE-Core.
 BRAMBLE_DRBD_UTILS ?= ""
-PACKAGE_INSTALL += "${BRAMBLE_DRBD_UTILS} ${@'e2fsprogs-mke2fs' if d.getVar('BRAMBLE_DRBD_UTILS') else ''}"
+PACKAGE_INSTALL += "${BRAMBLE_DRBD_UTILS}"
+# mke2fs formats replicated volumes and erased disks.
+PACKAGE_INSTALL += "e2fsprogs-mke2fs"
 # Packages with the firmware that the board's devices ask for.
 BRAMBLE_FIRMWARE ?= ""
 

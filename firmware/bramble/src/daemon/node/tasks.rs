@@ -4,17 +4,19 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result};
 use bramble_api::{Client, Connections, Router, Socket};
-use bramble_cluster::Lan;
+use bramble_cluster::{DISKS_LABEL, Lan};
 use bramble_config::Config;
 use bramble_containers::logs::{LogStore, copy_logs};
 use bramble_control::{
     Control, backups,
+    operating_system::Power,
     os_rollout::{self, OsRollouts},
     volumes,
 };
 use bramble_dashboard::{DashboardCertificate, Listeners};
 use bramble_node::{authority, floating_ip, health, overlay_containers, web_ports};
 use bramble_peering::Protocol;
+use bramble_storage::disks::Reports;
 use bramble_threads::JoinSet;
 use futures_util::{FutureExt, TryFutureExt};
 use tokio::sync::watch;
@@ -41,7 +43,8 @@ pub(super) fn start_controllers(
     }
     tasks.spawn(floating_ip::watch(agent.clone(), warnings.clone()).err_into());
     tasks.spawn(health::publish(warnings.clone(), peering.clone()).err_into());
-    let (data_dir, handles) = (daemon.data_dir.clone(), (manager.clone(), peering.clone()));
+    let (data_dir, handles) =
+        ([daemon.data_dir.clone(), daemon.layout().volumes()], (manager.clone(), peering.clone()));
     tasks.spawn(health::disk::watch(data_dir, handles, warnings.clone()).map(Ok));
     tasks.spawn(
         health::cluster::watch(peering.clone(), manager.clone(), warnings.clone()).err_into(),
@@ -88,6 +91,28 @@ pub(super) fn start_controllers(
     });
     let (context, warn) = (Arc::clone(control), warner(os_rollout::WARNING_SOURCE));
     tasks.spawn(async move { Ok(OsRollouts(&context.cluster).run(&context, warn).await?) });
+}
+
+/// Keeps the disks and shares mounted, also before the node has reached its cluster.
+pub(super) fn start_disks(
+    Parts { peering, agent, warnings, .. }: &Parts,
+    control: &Control,
+    tasks: &mut Tasks,
+) {
+    let (peering, warnings, system) =
+        (peering.clone(), warnings.clone(), Arc::clone(&control.system));
+    let reports = Reports {
+        label: Box::new(move |names| peering.set_label(DISKS_LABEL, names)),
+        warn: Box::new(move |texts| warnings.set("disks", texts)),
+        reboot: Box::new(move || {
+            if let Err(error) = system.end(Power::Reboot) {
+                tracing::warn!(%error, "failed to reboot");
+            }
+        }),
+    };
+    tasks.spawn(control.disks.clone().run(reports).map(Ok));
+    let (disks, agent) = (control.disks.clone(), agent.clone());
+    tasks.spawn(async move { Ok(disks.follow(agent.wait().await.network_map()).await) });
 }
 
 /// Serves the API on the local socket, to the other nodes and to remote clients.

@@ -1,0 +1,217 @@
+//! Adopts disks and adds shares. [`list`], [`add`] and [`remove`] run on the leader.
+
+mod share;
+
+use std::time::Duration;
+
+use bramble_api_types::disk::{
+    AddRequest, DiskList, DiskStatus, MountStatus, MoveDataRequest, NodeDisks,
+};
+use bramble_cluster::{ClusterState, Command, DiskCommand, DiskSpec, Feature, NodeId, NodeState};
+use bramble_storage::disks::BOOT_DISK;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use crate::{
+    Control, ControlError,
+    operating_system::Power,
+    peer::{self, Call},
+};
+
+const NODE_ROUTE: &str = "/bramble/node-disks";
+/// Long enough for a disk to spin up.
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long [`add`] waits for the mounts. The check of a large disk takes longer.
+const MOUNT_TIMEOUT: Duration = Duration::from_secs(5);
+/// From best to worst.
+const STATES: [&str; 5] = ["mounted", "mounting", "checking", "missing", "failed"];
+
+/// The body of `POST /bramble/node-disks/test`, which the leader sends.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Trial {
+    name: String,
+    /// A [`DiskSpec`] in the wire format.
+    disk: Vec<u8>,
+    force: bool,
+}
+
+/// Lists the disks and shares, and the devices of all nodes.
+pub async fn list(control: &Control) -> DiskList {
+    let query = async |node| Some((node, of_node(control, node).await.ok()?));
+    let mut nodes = Vec::from_iter(join_all(ready(control).map(query)).await.into_iter().flatten());
+    nodes.sort_by(|(_, one), (_, other)| one.node.cmp(&other.node));
+    let state = control.cluster.state();
+    let disks =
+        state.disks().iter().map(|(name, disk)| describe(&state, name, disk, &nodes)).collect();
+    DiskList { disks, nodes: nodes.into_iter().map(|(_, node)| node).collect() }
+}
+
+/// Tests a disk or share on every ready node, stores it, and briefly waits for its mounts.
+pub async fn add(control: &Control, request: AddRequest) -> Result<(), ControlError> {
+    let (state, name) = (control.cluster.state(), request.name.clone());
+    state.require(Feature::Disks)?;
+    let mut disk = match (request.address.is_empty(), request.device.is_empty()) {
+        (false, true) => share::spec(&request)?,
+        (true, false) => adopted(control, &request).await?,
+        _ => {
+            return Err(ControlError::BadRequest(
+                "expected either a device or an address".to_owned(),
+            ));
+        }
+    };
+    disk.path = match (request.path.as_str(), state.disks().get(&name)) {
+        ("", Some(old)) => old.path.clone(),
+        ("", None) => format!("/mnt/{name}"),
+        (path, _) => path.strip_suffix('/').unwrap_or(path).to_owned(),
+    };
+    state.check_disk(&name, &disk, request.force)?;
+    let encoded = bramble_cluster::format::encode(&disk);
+    let trial = Trial { name: name.clone(), disk: encoded, force: request.force };
+    let call = Call::post(format!("{NODE_ROUTE}/test"), &trial);
+    let attempt = async |node| {
+        let result = match node == control.cluster.node {
+            true => test(control, &trial).await,
+            false => peer::call(control, node, &call).await,
+        };
+        result.map_err(|error| format!("{}: {error}; nothing was changed", state.hostname(node)))
+    };
+    let results = join_all(ready(control).map(attempt)).await;
+    results.into_iter().collect::<Result<(), _>>().map_err(ControlError::Conflict)?;
+    let set = DiskCommand::Set { name: name.clone(), disk: Box::new(disk), force: request.force };
+    control.cluster.change(Command::Disk(set)).await?;
+    let mut states = control.cluster.states.clone();
+    drop(timeout(MOUNT_TIMEOUT, states.wait_for(|state| is_mounted(state, &name))).await);
+    Ok(())
+}
+
+/// This node's part of [`add`].
+pub async fn test(control: &Control, trial: &Trial) -> Result<(), ControlError> {
+    let disk: DiskSpec = bramble_cluster::format::decode_whole(&trial.disk)
+        .map_err(|error| ControlError::BadRequest(error.to_string()))?;
+    disk.validate(&trial.name)?;
+    Ok(control.disks.test(trial.name.clone(), disk, trial.force).await?)
+}
+
+/// Forgets a disk or share. Its files stay on it.
+pub async fn remove(control: &Control, name: String) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    let Some(disk) = state.disks().get(&name) else {
+        return Err(ControlError::NotFound { kind: "disk", name });
+    };
+    if let Some((node, host)) = &disk.node
+        && let Ok(found) = of_node(control, *node).await
+        && found.data.is_some_and(|data| data.uuid == disk.source)
+    {
+        return Err(ControlError::Conflict(format!(
+            "{name} holds the data of {host}: run `bramble disk move-data {host} --to-boot-disk` first"
+        )));
+    }
+    control.cluster.change(Command::Disk(DiskCommand::Remove(name))).await.map(drop)
+}
+
+/// Reboots this node, which moves its data while it starts.
+pub async fn move_data(control: &Control, request: MoveDataRequest) -> Result<(), ControlError> {
+    let map = control.node.network_map();
+    let own =
+        map.volumes.values().filter(|it| it.node == control.cluster.node && it.copy.is_path());
+    let hostname = control.node.facts().description.hostname;
+    let binds = own.map(|it| bramble_cluster::path_on_node(&it.copy.name, it.node, &hostname));
+    control.disks.request_move(request, binds.collect()).await?;
+    Ok(control.system.end(Power::Reboot)?)
+}
+
+async fn adopted(control: &Control, request: &AddRequest) -> Result<DiskSpec, ControlError> {
+    let refuse = |message: String| Err(ControlError::BadRequest(message));
+    if [&request.username, &request.password, &request.options].iter().any(|it| !it.is_empty()) {
+        return refuse("credentials and options are only for shares".to_owned());
+    }
+    let node = peer::find_node(control, &request.node)?;
+    let NodeDisks { node: host, devices, .. } = of_node(control, node).await?;
+    let word = request.device.trim_start_matches("/dev/");
+    let uuid = word.trim_start_matches("UUID=").replace('-', "").to_lowercase();
+    let is_meant =
+        |name: &str, parent: &str, own: &str| name == word || parent == word || own == uuid;
+    let mut found =
+        Vec::from_iter(devices.iter().filter(|it| is_meant(&it.name, &it.parent, &it.uuid)));
+    if found.is_empty() || uuid.is_empty() {
+        return refuse(format!("{host} has no disk {word}: see `bramble disk ls`"));
+    }
+    if found.iter().any(|device| device.usage == BOOT_DISK) {
+        return refuse(format!("{word} is the boot disk of {host}"));
+    }
+    found.retain(|device| !device.uuid.is_empty());
+    match found[..] {
+        [] => refuse(format!(
+            "{word} has no file system that Bramble knows: `bramble disk erase` creates one, and \
+             deletes whatever is there"
+        )),
+        [device] => Ok(DiskSpec {
+            file_system: device.file_system.clone(),
+            source: device.uuid.clone(),
+            node: Some((node, host)),
+            is_read_only: request.read_only || device.file_system == "ntfs",
+            ..DiskSpec::default()
+        }),
+        _ => {
+            let names = Vec::from_iter(found.iter().map(|device| device.name.as_str()));
+            refuse(format!("{word} has several file systems: name one of {}", names.join(", ")))
+        }
+    }
+}
+
+fn ready(control: &Control) -> impl Iterator<Item = NodeId> {
+    peer::others(control).into_iter().chain([control.cluster.node])
+}
+
+async fn of_node(control: &Control, node: NodeId) -> Result<NodeDisks, ControlError> {
+    let query = async {
+        match node == control.cluster.node {
+            true => Ok(control.disks.list().await?),
+            false => peer::call(control, node, &Call::get(NODE_ROUTE)).await,
+        }
+    };
+    timeout(LIST_TIMEOUT, query).await.map_err(|_| peer::unavailable(control, node))?
+}
+
+fn is_mounted(state: &ClusterState, name: &str) -> bool {
+    let Some(disk) = state.disks().get(name) else { return false };
+    let ready = state.task_nodes().filter(|node| node.status.state == NodeState::Ready);
+    let mut own = ready.filter(|node| disk.belongs_on(node.id, &node.description.hostname));
+    own.all(|node| node.has_mounted(name, disk))
+}
+
+fn describe(
+    state: &ClusterState,
+    name: &str,
+    disk: &DiskSpec,
+    nodes: &[(NodeId, NodeDisks)],
+) -> DiskStatus {
+    let mounts = nodes.iter().filter(|(id, it)| disk.belongs_on(*id, &it.node)).map(|(_, node)| {
+        let unknown = || MountStatus { state: "mounting".to_owned(), ..MountStatus::default() };
+        (&node.node, node.mounts.iter().find(|it| it.name == name).cloned().unwrap_or_else(unknown))
+    });
+    let worst = mounts.max_by_key(|(_, it)| STATES.iter().position(|state| *state == it.state));
+    let owner = disk.node.as_ref().map(|(_, host)| host);
+    let (host, mount) = worst.map_or_else(
+        || (owner, MountStatus { state: "unreachable".to_owned(), ..MountStatus::default() }),
+        |(host, mount)| (Some(host), mount),
+    );
+    DiskStatus {
+        name: name.to_owned(),
+        path: disk.path.clone(),
+        file_system: disk.file_system.clone(),
+        source: disk.source.clone(),
+        node: owner.and(host).cloned().unwrap_or_default(),
+        read_only: disk.is_read_only,
+        state: mount.state,
+        message: match host.filter(|_| !mount.message.is_empty()) {
+            Some(host) => format!("{host}: {}", mount.message),
+            None => String::new(),
+        },
+        size: mount.size,
+        free: mount.free,
+        services: state.users_of_disk(name).map(|service| service.spec.name.clone()).collect(),
+    }
+}

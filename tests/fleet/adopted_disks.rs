@@ -1,0 +1,56 @@
+//! `bramble disk` on loop devices. The emulated boards test unplugging, shares and moves.
+
+use std::fs::File;
+
+use crate::project::Project;
+
+const COMPOSE: &str = "services:
+  player:
+    image: busybox
+    volumes: ['/mnt/media/films:/films', '/mnt:/all:ro']
+";
+
+/// A partitionable loop device, which is detached when its last user closes it.
+fn plug_in(project: &Project, image: &str) -> (String, File) {
+    let path = project.run(&format!("losetup --find --show --partscan {image}"));
+    let open = File::open(&path).unwrap();
+    project.run(&format!("losetup --detach {path}"));
+    (path.trim_start_matches("/dev/").to_owned(), open)
+}
+
+#[test]
+fn an_erased_disk_stands_behind_a_path_and_nothing_falls_back_to_the_node() {
+    let project = Project::new(2);
+    project.run("truncate -s 64m blank");
+    let (device, _open) = plug_in(&project, "blank");
+    let erase = format!("bramble disk erase board2 {device} --confirm");
+    let adopt = format!("bramble disk adopt media board2 {device}");
+    project.refused(&adopt, "no file system");
+    project.refused(&format!("{erase} board2/other"), "nothing was erased");
+    project.run(&format!("cmp -n 67108864 blank /dev/zero && {erase} board2/{device}"));
+    assert_eq!(project.run("blkid -po value -s PTTYPE blank"), "gpt");
+    project.run(&adopt);
+    project.refused(&format!("{erase} board2/{device}"), "adopted as media");
+
+    project.write("compose.yml", COMPOSE);
+    project.run("bramble stack deploy -c compose.yml home");
+    project.run("bramble exec home_player sh -c 'echo film > /films/one'");
+    assert_eq!(project.run("bramble exec home_player cat /all/media/films/one"), "film");
+    let stray = "docker run --rm -v /mnt/media/films:/films busybox touch /films/stray";
+    project.refused(stray, "is not mounted on this node");
+    assert_eq!(project.run("find ../1/data/paths ../2/data/paths -type f"), "");
+    project.refused("bramble disk rm media", "home_player uses media");
+    project.refused("bramble disk check media", "is in use");
+
+    project.run("bramble stack stop home");
+    project.await_output("bramble disk check media", "is consistent");
+    project.run("bramble stack rm home && bramble disk rm media");
+    project.await_output(
+        "curl -s --unix-socket ../1/bramble.sock 'http://node/bramble/volumes?all=1'",
+        "missing",
+    );
+    project.run("bramble stack deploy --detach -c compose.yml home");
+    project.await_output("bramble why home_player", "waits for volume /mnt/media/films");
+    project.run(&adopt);
+    project.await_output("bramble exec home_player cat /films/one", "film");
+}
