@@ -185,6 +185,15 @@ fn a_nodes_data_moves_to_a_disk_waits_for_it_and_moves_back() {
     let listing =
         format!("docker run --rm --network none -v /mnt/ssd:/d {} ls -A /d", busybox::IMAGE);
     assert_eq!(home.run(&listing), "lost+found");
+
+    home.run("bramble disk move-data pi --to ssd --yes --detach");
+    home.reboot();
+    home.board.set_plugged("ssd", false);
+    home.reboot();
+    home.expect("bramble disk move-data pi --abandon --yes --detach && echo accepted", "accepted");
+    home.reboot();
+    home.expect("bramble why app", "missing from the disk");
+    home.run("docker volume create fresh");
 }
 
 #[test]

@@ -54,3 +54,32 @@ fn an_erased_disk_stands_behind_a_path_and_nothing_falls_back_to_the_node() {
     project.run(&adopt);
     project.await_output("bramble exec home_player cat /films/one", "film");
 }
+
+#[test]
+fn backups_survive_a_restore_of_their_disk_and_a_replacement_does_not_start_empty() {
+    let project = Project::new(2);
+    project.run("mkfs.ext4 -q old 64m && mkfs.ext4 -q new 64m && mkfs.ext4 -q spare 64m");
+    let [old, new, spare] = ["old", "new", "spare"].map(|image| plug_in(&project, image));
+    project.run(&format!("bramble disk adopt media board2 {}", old.0));
+    project.run(&format!("bramble disk adopt spare board1 {}", spare.0));
+    project.write("compose.yml", "services: {app: {image: busybox, volumes: ['/mnt/media:/d']}}");
+    project.run("bramble stack deploy -c compose.yml home");
+    project.run("bramble exec home_app sh -c 'echo photo > /d/one'");
+    let saved = project.run("bramble stack backup home --to board2/media:kept | tail -1");
+    project.run("bramble exec home_app rm /d/one");
+    for _ in 0..2 {
+        project.run(&format!(
+            "bramble stack restore home --overwrite --backup {saved} --from board2/media:kept"
+        ));
+        assert_eq!(project.run("bramble exec home_app cat /d/one"), "photo");
+    }
+
+    project.run("bramble stack protect home --yes --to /mnt/spare/home");
+    project.refused("bramble disk rm spare", "receives scheduled backups");
+    project.run(&format!("bramble disk adopt media board1 {}", old.0));
+    project.await_output("bramble exec home_app cat /d/one", "photo");
+    project.run(&format!("bramble disk adopt media board1 {} --force", new.0));
+    project.await_output("bramble why home_app", "waits for volume /mnt/media");
+    project.run("bramble stack restore home --overwrite");
+    assert_eq!(project.run("bramble exec home_app cat /d/one"), "photo");
+}

@@ -40,6 +40,8 @@ pub struct DiskStatus {
     pub free: u64,
     /// The names of the services that mount it.
     pub services: Vec<String>,
+    /// The names of the standalone containers that do.
+    pub containers: Vec<String>,
 }
 
 /// The response of `GET /bramble/node-disks`.
@@ -94,6 +96,8 @@ pub struct MountStatus {
     pub size: u64,
     /// Its free bytes.
     pub free: u64,
+    /// The names of the standalone containers that mount it, whether they run or not.
+    pub containers: Vec<String>,
 }
 
 /// Where an appliance keeps its volumes, replicas and images.

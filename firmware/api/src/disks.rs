@@ -57,7 +57,7 @@ async fn remove(
 }
 
 async fn of_node(State(control): State<Arc<Control>>) -> Result<Json<NodeDisks>, ApiError> {
-    Ok(Json(control.disks.list().await.map_err(ControlError::from)?))
+    Ok(Json(disks::local(&control).await?))
 }
 
 async fn test(

@@ -93,7 +93,8 @@ impl DiskSpec {
         if self.password.len() > limits::SHARE_PASSWORD_BYTES {
             return Err(Rejection::over("bytes in the password", limits::SHARE_PASSWORD_BYTES));
         }
-        if self.path != normalize(&self.path) || self.path.contains("{{") {
+        if self.path != normalize(&self.path) || self.path.contains(':') || self.path.contains("{{")
+        {
             return Err(Rejection::invalid(
                 "path",
                 "expected an absolute path, such as /mnt/media",

@@ -206,8 +206,8 @@ impl ClusterState {
         if let Some(user) = users.iter().find(is_shared_by_replicas) {
             return Some(format!("{} keeps a separate copy on each of its nodes", user.spec.name));
         }
-        if let Err(error) = self.check_replication(Some(volume.node)) {
-            return Some(error.to_string());
+        if let Some(reason) = self.why_no_replication(Some(volume.node)) {
+            return Some(reason);
         }
         if !volume.replication_error.is_empty() {
             return Some(volume.replication_error.clone());

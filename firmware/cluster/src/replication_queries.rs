@@ -25,18 +25,22 @@ impl ClusterState {
     /// # Errors
     /// With the reasons of the nodes that cannot.
     pub fn check_replication(&self, primary: Option<NodeId>) -> Result<(), Rejection> {
-        let refuse =
-            |reason: String| Err(Rejection::invalid("request for a replicated volume", reason));
+        let refuse = |reason| Err(Rejection::invalid("request for a replicated volume", reason));
+        self.why_no_replication(primary).map_or(Ok(()), refuse)
+    }
+
+    /// The reason that [`Self::check_replication`] gives.
+    pub fn why_no_replication(&self, primary: Option<NodeId>) -> Option<String> {
         if let Some(reason) = self.outdated_member().or_else(|| incapacity(self.node(primary?)?)) {
-            return refuse(reason);
+            return Some(reason);
         }
         let members = || self.task_nodes().filter(|node| !node.has_left);
         if members().filter(|node| node.replication_obstacle().is_none()).count() > 1 {
-            return Ok(());
+            return None;
         }
         let mut reasons = vec!["it needs two nodes with DRBD".to_owned()];
         reasons.extend(members().filter_map(|node| incapacity(node)).take(3));
-        refuse(reasons.join("; "))
+        Some(reasons.join("; "))
     }
 
     /// Why a plain volume cannot be converted. A second node is not required, so that a volume can

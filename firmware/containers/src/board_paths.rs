@@ -38,7 +38,7 @@ pub(crate) fn find(layout: &Layout, source: &Path) -> BoardPath {
     if source == Path::new(MappedIngress::DASHBOARD_DIR) {
         return BoardPath::There(layout.dashboard());
     }
-    if let Some(DiskPath { path, is_share, outage }) = DiskPath::of(layout, source) {
+    if let Some(DiskPath { path, is_share, outage, .. }) = DiskPath::of(layout, source) {
         return match outage {
             Some(outage) => BoardPath::Unavailable(outage),
             None if is_share => BoardPath::Remote(path),

@@ -19,6 +19,8 @@ const FILE: &str = "disks";
 pub struct DiskPath {
     /// Where it is while the disk is mounted.
     pub path: PathBuf,
+    /// The disk's UUID, or the share's address.
+    pub source: String,
     /// Whether access to it can block on a server.
     pub is_share: bool,
     /// Why it is inaccessible, if the disk is not mounted on this node.
@@ -38,7 +40,7 @@ impl DiskPath {
                 format!("{source} is on {name}, which is not mounted on this node: see `bramble disk ls`")
             });
             let path = point.components().chain(rest.components()).collect();
-            Some(Self { path, is_share: disk.is_share(), outage })
+            Some(Self { path, source: disk.source.clone(), is_share: disk.is_share(), outage })
         })
     }
 

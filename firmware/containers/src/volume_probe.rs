@@ -59,16 +59,22 @@ fn probe_named(layout: &Layout, copy: VolumeCopy) -> io::Result<VolumeCopy> {
 fn probe_path(layout: &Layout, path: &Path, copy: VolumeCopy) -> io::Result<VolumeCopy> {
     let mounts = MountTable::read()?;
     // Checked by name first, so that an unreachable server does not block the probe.
-    if DiskPath::of(layout, path).map_or_else(|| mounts.is_on_network(path), |it| it.is_share) {
+    let on_disk = DiskPath::of(layout, path);
+    if on_disk.as_ref().map_or_else(|| mounts.is_on_network(path), |it| it.is_share) {
         return Ok(VolumeCopy { is_shared: true, ..copy });
     }
     let path = host_path(layout, path).ok_or(io::ErrorKind::NotFound)?.canonicalize()?;
     let stat = fs::metadata(&path)?;
-    let is_empty = stat.is_dir() && fs::read_dir(&path)?.next().is_none();
+    // A new ext4 file system has this one entry.
+    let is_empty = stat.is_dir()
+        && fs::read_dir(&path)?.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found"));
     if !(stat.is_dir() || stat.is_file()) || mounts.is_on_network(&path) {
         return Ok(VolumeCopy { is_shared: true, ..copy });
     }
     let fingerprint = Fingerprints::read(layout).of(&mounts, &path)?;
+    // The roots of two file systems have the same inode number.
+    let uuid = on_disk.and_then(|disk| u64::from_str_radix(disk.source.get(..8)?, 16).ok());
+    let fingerprint = fingerprint ^ uuid.unwrap_or_default();
     let mut labels = volumes::replacement::labels_of(&path);
     let file = path.file_name().filter(|_| stat.is_file());
     labels.extend(file.map(|name| (FILE_LABEL.to_owned(), name.to_string_lossy().into_owned())));

@@ -7,7 +7,10 @@ use std::time::Duration;
 use bramble_api_types::disk::{
     AddRequest, DiskList, DiskStatus, MountStatus, MoveDataRequest, NodeDisks,
 };
-use bramble_cluster::{ClusterState, Command, DiskCommand, DiskSpec, Feature, NodeId, NodeState};
+use bramble_cluster::{
+    BackupTarget, ClusterState, Command, DiskCommand, DiskSpec, Feature, NodeId, NodeState,
+    is_within,
+};
 use bramble_storage::disks::BOOT_DISK;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -46,6 +49,20 @@ pub async fn list(control: &Control) -> DiskList {
     let disks =
         state.disks().iter().map(|(name, disk)| describe(&state, name, disk, &nodes)).collect();
     DiskList { disks, nodes: nodes.into_iter().map(|(_, node)| node).collect() }
+}
+
+/// This node's devices and mounts.
+pub async fn local(control: &Control) -> Result<NodeDisks, ControlError> {
+    let (mut found, disks) =
+        (control.disks.list().await?, control.engine.keeper().layout().known_disks());
+    for (mount, disk) in
+        found.mounts.iter_mut().filter_map(|it| disks.get(&it.name).map(|disk| (it, disk)))
+    {
+        let mut users = control.engine.list();
+        users.retain(|user| user.mounts.iter().any(|it| is_within(&it.source, &disk.path)));
+        mount.containers = users.iter().map(|user| user.name.clone()).collect();
+    }
+    Ok(found)
 }
 
 /// Tests a disk or share on every ready node, stores it, and briefly waits for its mounts.
@@ -100,13 +117,26 @@ pub async fn remove(control: &Control, name: String) -> Result<(), ControlError>
     let Some(disk) = state.disks().get(&name) else {
         return Err(ControlError::NotFound { kind: "disk", name });
     };
-    if let Some((node, host)) = &disk.node
-        && let Ok(found) = of_node(control, *node).await
-        && found.data.is_some_and(|data| data.uuid == disk.source)
-    {
-        return Err(ControlError::Conflict(format!(
-            "{name} holds the data of {host}: run `bramble disk move-data {host} --to-boot-disk` first"
-        )));
+    let refuse = |reason: String| Err(ControlError::Conflict(format!("{name} {reason}")));
+    let is_on_it = |target: &String| match BackupTarget::parse(target) {
+        Some(BackupTarget::Folder(path)) => is_within(&path, &disk.path),
+        Some(BackupTarget::Volume { name: volume, .. }) => volume == name,
+        None => false,
+    };
+    if let Some(target) = bramble_planner::backup::targets(&state).into_iter().find(is_on_it) {
+        return refuse(format!("receives scheduled backups: change the target {target} first"));
+    }
+    for NodeDisks { node, mounts, data, .. } in list(control).await.nodes {
+        if data.is_some_and(|data| data.uuid == disk.source) {
+            return refuse(format!(
+                "holds the data of {node}: run `bramble disk move-data {node} --to-boot-disk` first"
+            ));
+        }
+        if let Some(user) =
+            mounts.iter().find(|it| it.name == name).and_then(|it| it.containers.first())
+        {
+            return refuse(format!("is mounted by container {user} on {node}: remove that first"));
+        }
     }
     control.cluster.change(Command::Disk(DiskCommand::Remove(name))).await.map(drop)
 }
@@ -168,7 +198,7 @@ fn ready(control: &Control) -> impl Iterator<Item = NodeId> {
 async fn of_node(control: &Control, node: NodeId) -> Result<NodeDisks, ControlError> {
     let query = async {
         match node == control.cluster.node {
-            true => Ok(control.disks.list().await?),
+            true => local(control).await,
             false => peer::call(control, node, &Call::get(NODE_ROUTE)).await,
         }
     };
@@ -192,6 +222,7 @@ fn describe(
         let unknown = || MountStatus { state: "mounting".to_owned(), ..MountStatus::default() };
         (&node.node, node.mounts.iter().find(|it| it.name == name).cloned().unwrap_or_else(unknown))
     });
+    let containers = mounts.clone().flat_map(|(_, mount)| mount.containers).collect();
     let worst = mounts.max_by_key(|(_, it)| STATES.iter().position(|state| *state == it.state));
     let owner = disk.node.as_ref().map(|(_, host)| host);
     let (host, mount) = worst.map_or_else(
@@ -212,6 +243,7 @@ fn describe(
         },
         size: mount.size,
         free: mount.free,
+        containers,
         services: state.users_of_disk(name).map(|service| service.spec.name.clone()).collect(),
     }
 }

@@ -39,7 +39,7 @@ pub async fn set_default(
 ) -> Result<(), ControlError> {
     let state = control.cluster.state();
     let current = state.protection().and_then(|protection| protection.default.as_ref());
-    settings.as_ref().map_or(Ok(()), |settings| check_target(&state, settings))?;
+    let settings = settings.map(|settings| checked_target(&state, settings)).transpose()?;
     let policy = settings.map(|settings| merged(settings, current));
     submit(control, ProtectionCommand::SetDefault(policy)).await
 }
@@ -56,7 +56,7 @@ pub async fn protect(
     if state.services_of(&stack).next().is_none() {
         return Err(ControlError::NotFound { kind: "stack", name: stack });
     }
-    check_target(&state, &request.backup)?;
+    let request = ProtectRequest { backup: checked_target(&state, request.backup)?, ..request };
     let policy = policy(&state, &stack, request)?;
     let query = Query { measured: plan::measured_names(&state, &stack), ..Query::default() };
     let facts = facts(Survey::take(control, &query).await);
@@ -118,13 +118,27 @@ async fn submit(control: &Control, command: ProtectionCommand) -> Result<(), Con
     control.cluster.change(Command::Protection(command)).await.map(drop)
 }
 
-/// A mistyped node must not replace a target that works.
-fn check_target(state: &ClusterState, settings: &BackupSettings) -> Result<(), ControlError> {
+/// A mistyped node must not replace a target that works. A directory on an adopted disk gets that
+/// disk's node, so that all nodes reach it.
+fn checked_target(
+    state: &ClusterState,
+    settings: BackupSettings,
+) -> Result<BackupSettings, ControlError> {
     let target = settings.target.as_deref().and_then(BackupTarget::parse);
-    let Some(BackupTarget::Volume { node: Some(name), .. }) = target else { return Ok(()) };
+    if let Some(BackupTarget::Folder(path)) = &target
+        && let Some((name, disk)) = state.disk_at(path)
+        && let Some((_, host)) = &disk.node
+    {
+        let directory = path[disk.path.len()..].trim_matches('/');
+        return Ok(BackupSettings {
+            target: Some(format!("{host}/{name}:{directory}")),
+            ..settings
+        });
+    }
+    let Some(BackupTarget::Volume { node: Some(name), .. }) = target else { return Ok(settings) };
     let mut nodes = state.nodes().values();
     if nodes.any(|node| node.description.hostname == name || node.id.to_string() == name) {
-        return Ok(());
+        return Ok(settings);
     }
     Err(ControlError::BadRequest(format!("target node {name} not found; nothing was changed")))
 }

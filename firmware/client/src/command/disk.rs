@@ -153,7 +153,12 @@ impl Disk {
                 ensure!(!node.is_empty(), "{name} is a share, which only its server can check");
                 send(client, &node, "check", &CheckRequest { name: name.clone(), repair }).await?;
                 wait_for_mount(client, &name).await?;
-                eprintln!("the file system of {name} is consistent");
+                let note = if repair {
+                    "; a repair may have moved files to lost+found, or lost them"
+                } else {
+                    ""
+                };
+                eprintln!("the file system of {name} is consistent{note}");
                 Ok(())
             }
             Self::MoveData(arguments) => arguments.run(client).await,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, DiskCommand, DiskSpec, Outcome, Rejection, VolumeState, is_within,
-    limits,
+    Applied, ClusterState, DiskCommand, DiskSpec, Outcome, Rejection, Volume, VolumeCopy,
+    VolumeState, is_within, limits,
 };
 
 impl ClusterState {
@@ -18,9 +18,14 @@ impl ClusterState {
             }
             DiskCommand::Set { name, disk, force } => {
                 self.check_disk(name, disk, *force)?;
-                // Nodes report these paths again, as they find them on the disk.
-                let all = self.volumes.all().values();
-                let covered = all.filter(|volume| is_within(&volume.copy.name, &disk.path));
+                // The disk takes the place of empty directories. Services wait for any other data
+                // until the disk has it.
+                let is_spare = |it: &Volume| {
+                    let has_data =
+                        *force || self.disks.contains_key(name) || it.state == VolumeState::Missing;
+                    is_within(&it.copy.name, &disk.path) && (it.users.is_empty() || !has_data)
+                };
+                let covered = self.volumes.all().values().filter(|volume| is_spare(volume));
                 for id in Vec::from_iter(covered.map(|volume| volume.copy.id)) {
                     self.volumes.remove(id);
                 }
@@ -29,6 +34,20 @@ impl ClusterState {
             }
         }
         Ok(Applied::Done)
+    }
+
+    /// A directory on a disk keeps its users when the disk is found on another node.
+    pub(super) fn follow_disk(&mut self, copy: &VolumeCopy, stamp: Stamp) {
+        let is_on_disk = self.disk_at(&copy.name).is_some_and(|(_, disk)| !disk.is_share());
+        if !is_on_disk || self.volumes.get(copy.id).is_none() {
+            return;
+        }
+        let is_same =
+            |it: &&Volume| it.copy.id != copy.id && it.copy.fingerprint == copy.fingerprint;
+        for former in Vec::from_iter(self.volumes.named(&copy.name).filter(is_same).cloned()) {
+            self.volumes.remove(former.copy.id);
+            self.volumes.change(copy.id, stamp.version, |volume| volume.users.extend(former.users));
+        }
     }
 
     /// Whether [`DiskCommand::Set`] would be accepted.

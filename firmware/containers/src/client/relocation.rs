@@ -17,7 +17,8 @@ impl Keeper {
     pub fn recheck_volumes(&self) {
         let touched = File::open(self.layout().volumes())
             .and_then(|it| it.set_permissions(it.metadata()?.permissions()));
-        if let Err(error) = touched {
+        // Without the directory, nothing watches it yet.
+        if let Err(error) = bramble_durable::if_exists(touched) {
             tracing::warn!(%error, "failed to request a check of the volumes");
         }
     }

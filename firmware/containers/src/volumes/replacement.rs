@@ -191,6 +191,11 @@ impl Replacement {
         self.has(SWITCHING)
     }
 
+    /// Where the previous files are after a switch.
+    pub fn previous(&self) -> PathBuf {
+        if self.is_inside() { self.file(OLD) } else { self.files() }
+    }
+
     /// Whether the staging directory may hold the previous files.
     pub fn may_hold_previous(&self) -> io::Result<bool> {
         Ok(self.has(SWITCHING)? && !self.has(UNDONE)?)

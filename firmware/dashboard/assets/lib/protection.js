@@ -31,7 +31,7 @@ const BACKUP_TIME = /(?<= since )\d{4}-\d\d-\d\dT[\d:]{8}Z/;
 /** @type {Loss} */
 const CHECKING = { kind: 'checking', tone: 'neutral', label: 'Checking data…', text: 'Checking copies and backups…' };
 /** @type {Loss} */
-const UNKNOWN = { kind: 'unknown', tone: 'neutral', label: 'Data risk unknown', text: 'The result is not understood.' };
+const UNKNOWN = { kind: 'unknown', tone: 'neutral', label: 'Data risk unknown', text: 'The result is unknown.' };
 
 const result = signal(/** @type {{data?: Protection, error?: Error, versions?: Map<string, string>}} */ ({}));
 const polling = { viewers: 0, at: 0, pause: PAUSE.min, version: '', isSettled: true };

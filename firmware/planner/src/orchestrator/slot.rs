@@ -119,7 +119,10 @@ fn move_if_needed<'a>(
 ) {
     let Some(departure) = departure(view, service, task) else { return };
     if let (Departure::Displaced, Some(board)) = (departure, view.board_of(task)) {
-        let text = format!("{} no longer meets its constraints", board.name());
+        let text = match view.state.unmounted_disk(board.node, &task.spec) {
+            Some(disk) => format!("disk {disk} is not mounted on {}", board.name()),
+            None => format!("{} no longer meets its constraints", board.name()),
+        };
         draft.reason(Subject::Task(task.id), text);
     }
     if is_start_first(service) {

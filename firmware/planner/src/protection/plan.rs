@@ -133,7 +133,7 @@ pub fn plan(
 
     let volumes = applications(&state).remove(stack).unwrap_or_default();
     let unavailable = match policy.replicates {
-        true => state.check_replication(None).err().map(|error| error.to_string()),
+        true => state.why_no_replication(None),
         false => Some("it is turned off".to_owned()),
     };
     let mut plan = Plan { policy, unavailable, ..Plan::default() };
@@ -168,6 +168,19 @@ impl Plan {
             } else {
                 obstacle().map_or(Action::Replicate(0), Action::BackUp)
             };
+            // Backups leave a read-only bind mount out.
+            let is_written = |user: &&Service| {
+                let mut mounts = user.spec.task.container.mounts.iter();
+                mounts
+                    .any(|it| !it.is_read_only && it.bound_path().is_some_and(|path| path == name))
+            };
+            if matches!(action, Action::BackUp(_))
+                && volume.copy.is_path()
+                && !name.contains("{{")
+                && !state.services_using(volume).iter().any(is_written)
+            {
+                action = Action::Exclude;
+            }
             if volume.copy.is_path() && matches!(action, Action::Replicate(_)) {
                 name = state.import_root(&name);
             }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
     Labels, MigrationPhase, NetworkMap, NodeId, Version, Volume, VolumeCopy, VolumeId, VolumeState,
-    plain_options,
+    is_within, plain_options,
 };
 
 /// A copy on this node's disk.
@@ -75,7 +75,14 @@ pub fn paths_to_probe(node: NodeId, map: &NetworkMap) -> BTreeSet<String> {
     let own = map.volumes.values().filter(|it| it.node == node);
     let own = own.filter(|it| !it.users.is_empty() || it.copy.is_shared || it.is_new());
     let surveyed = map.survey.iter().flat_map(|survey| &survey.names);
-    let names = own.map(|volume| &volume.copy.name).chain(surveyed);
+    // A disk may have come from another node.
+    let hostname = map.boards.get(&node).map_or("", |board| &board.hostname);
+    let disks =
+        map.disks.values().filter(|disk| !disk.is_share() && disk.belongs_on(node, hostname));
+    let moved = disks.flat_map(|disk| {
+        map.volumes.values().filter(|it| it.node != node && is_within(&it.copy.name, &disk.path))
+    });
+    let names = own.chain(moved).map(|volume| &volume.copy.name).chain(surveyed);
     names.filter(|name| name.starts_with('/')).cloned().collect()
 }
 

@@ -3,13 +3,20 @@
 //! The files decide. Labels go away with their stack, and a node's own records do not follow a
 //! volume that moves.
 
-use std::{collections::VecDeque, fs, io, path::PathBuf};
+use std::{
+    collections::VecDeque,
+    fs, io,
+    path::{Path, PathBuf},
+};
 
 use bramble_cluster::{BackupName, BackupTarget};
 use bramble_containers::Volume;
 use bramble_durable::if_exists;
 
-use super::state::BackupState;
+use super::{repository::StackFile, state::BackupState};
+
+/// Begins the name of the file that identifies a target's disk.
+pub(super) const MARKER_PREFIX: &str = ".bramble-target-";
 
 /// How much of a volume to search for backups. The directories that this node has used come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +64,32 @@ fn contains_backup(mut pending: VecDeque<PathBuf>, mut limit: usize) -> io::Resu
         }
     }
     Ok(false)
+}
+
+/// Moves the backups in `directory` from the files that a restore has replaced to the restored ones.
+pub(super) fn carry_over(old: &Path, new: &Path, directory: &Path) -> io::Result<()> {
+    let (from, to) = (old.join(directory), new.join(directory));
+    if !from.is_dir() {
+        return Ok(());
+    }
+    for (root, path) in [(old, &from), (new, &to)] {
+        if path.ancestors().take_while(|above| *above != root).any(Path::is_symlink) {
+            return Err(io::Error::other(format!(
+                "{} holds backups behind a link",
+                from.display()
+            )));
+        }
+    }
+    bramble_durable::create_dir_all(&to)?;
+    for entry in fs::read_dir(&from)? {
+        let name = entry?.file_name();
+        let file = name.to_string_lossy();
+        if is_backup(&file) || StackFile::parse(&file).is_some() || file.starts_with(MARKER_PREFIX)
+        {
+            fs::rename(from.join(&name), to.join(&name))?;
+        }
+    }
+    bramble_durable::sync_directory(&to)
 }
 
 /// A volume's backup or a stack's manifest, also while it is being written as `.NAME~RANDOM`.

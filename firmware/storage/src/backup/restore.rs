@@ -8,13 +8,16 @@ mod stopped;
 
 use std::{fs, io, path::PathBuf};
 
-use bramble_cluster::{VolumeCopy, chain, has_shared_options, operation::RestorePart};
+use bramble_cluster::{
+    BackupTarget, VolumeCopy, chain, has_shared_options, operation::RestorePart,
+};
 use bramble_containers::{HeldVolume, HoldError, Replacement, VisitedVolume, probe_volume};
 
 pub use self::{input::RestoreInput, sandbox::Loader};
 use super::{
     context::{Backups, on_thread},
     error::{BackupError, Result, cannot},
+    holdings::carry_over,
 };
 
 /// Marks a complete and verified backup in the staging directory.
@@ -134,10 +137,31 @@ impl StagedVolume {
         self.on_disk("put back the previous files", move |staging| held.undo(staging)).await
     }
 
+    /// The backup targets of this node that lie inside the volume, relative to it.
+    async fn repositories(&self) -> Vec<PathBuf> {
+        let (locations, mut inside) = (self.backups.state.saved().repositories.clone(), Vec::new());
+        for target in locations.iter().filter_map(|location| BackupTarget::parse(location)) {
+            inside.extend(match self.backups.resolved(&target).await {
+                BackupTarget::Volume { name, folder, .. } => {
+                    (name == self.part.name).then(|| folder.into())
+                }
+                BackupTarget::Folder(path) => self.directory.as_ref().and_then(|directory| {
+                    Some(
+                        self.backups.bind_directory(&path).strip_prefix(directory).ok()?.to_owned(),
+                    )
+                }),
+            });
+        }
+        inside
+    }
+
     /// Restarts the standalone containers, and deletes the files that are not in place.
     pub async fn clean(&self, is_committed: bool) -> Result<()> {
-        let restarted = self.restart_users().await;
+        let (restarted, repositories) = (self.restart_users().await, self.repositories().await);
         self.on_disk("delete the staging directory", move |staging| {
+            for directory in repositories.iter().filter(|_| is_committed) {
+                carry_over(&staging.previous(), staging.target(), directory)?;
+            }
             // A cluster that was recovered from an outdated log may not know of the switch.
             if !is_committed && staging.may_hold_previous()? {
                 let path = staging.files();

@@ -112,7 +112,7 @@ impl Backups {
         target: &BackupTarget,
         may_create: bool,
     ) -> Result<Repository> {
-        let (name, folder) = match target.clone() {
+        let (name, folder) = match self.resolved(target).await {
             BackupTarget::Folder(path) => {
                 let layout = self.engine.keeper().layout().clone();
                 return on_thread(move || open_directory(&layout, &path, may_create)).await;
@@ -133,6 +133,17 @@ impl Backups {
             Ok(Repository::new(opened.map_err(|error| not_opened(&shown, error))?, Some(visit)))
         })
         .await
+    }
+
+    /// A target that names a disk or share, and no volume, is a directory on it.
+    pub(super) async fn resolved(&self, target: &BackupTarget) -> BackupTarget {
+        if let BackupTarget::Volume { name, folder, .. } = target
+            && let Some(disk) = self.engine.keeper().layout().known_disks().get(name)
+            && self.engine.volumes().find(name).await.is_none()
+        {
+            return BackupTarget::Folder(format!("{}/{folder}", disk.path));
+        }
+        target.clone()
     }
 
     async fn create_target(&self, name: &str) -> Result<()> {

@@ -11,6 +11,7 @@ use bramble_containers::{DiskPath, Layout};
 use super::{
     context::{Backups, on_thread},
     error::{BackupError, Result, cannot},
+    holdings::MARKER_PREFIX,
     repository::Repository,
     state::Markers,
 };
@@ -25,7 +26,7 @@ impl Backups {
         if self.remote_node(target)?.is_some() {
             return Err(BackupError::Invalid(format!("{target} is on another node: set --node")));
         }
-        if let BackupTarget::Volume { name, .. } = target {
+        if let BackupTarget::Volume { name, .. } = &self.resolved(target).await {
             self.engine.volumes().accept_disk(name).await.map_err(cannot("accept the disk"))?;
         }
         let repository = self.repository(target, true).await?;
@@ -84,7 +85,7 @@ impl Backups {
         if needs_marker {
             let random =
                 getrandom::u64().map_err(|error| BackupError::Failed(error.to_string()))?;
-            let marker = format!(".bramble-target-{random:016x}");
+            let marker = format!("{MARKER_PREFIX}{random:016x}");
             markers.insert(marker.clone(), self.is_own_disk(target).await);
             let failed = cannot(format!("write to {location}"));
             let mark = move || repository.mark(&marker).map(|()| repository).map_err(failed);
@@ -100,9 +101,9 @@ impl Backups {
     }
 
     async fn can_be_mounted(&self, target: &BackupTarget) -> bool {
-        match target {
+        match self.resolved(target).await {
             BackupTarget::Folder(_) => true,
-            BackupTarget::Volume { name, .. } => !self.options(name).await.is_empty(),
+            BackupTarget::Volume { name, .. } => !self.options(&name).await.is_empty(),
         }
     }
 

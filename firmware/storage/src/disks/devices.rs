@@ -4,7 +4,7 @@ use std::{fs, path::Path, time::Duration};
 
 use bramble_api_types::disk::{Device, NodeDisks};
 use bramble_cluster::DiskSpec;
-use bramble_containers::{FileSystem, accepted_uuids, host_path};
+use bramble_containers::{FileSystem, accepted_uuids};
 use bramble_host::{
     Places,
     block::{self, BlockDevice, EraseError, Repair},
@@ -51,8 +51,9 @@ impl Disks {
         let test = on_thread(move || {
             let layout = disks.layout();
             let is_new = layout.known_disks().values().all(|known| known.path != disk.path);
-            let found = host_path(layout, Path::new(&disk.path)).filter(|_| is_new && !force);
-            if found.is_some_and(|path| has_files(&path)) {
+            let created = layout.paths().join(disk.path.trim_start_matches('/'));
+            let places = [Path::new(&disk.path), &created];
+            if is_new && !force && places.iter().any(|path| path.exists() && has_files(path)) {
                 return Err(DiskError::Refused(format!(
                     "{} has files, which would be hidden: copy them first, and use --force",
                     disk.path
@@ -120,7 +121,7 @@ impl Disks {
                 return refuse("holds the node's data, and is checked when the node boots");
             }
             if !disks.users_of(|number| number == device.number).is_empty() {
-                return refuse("is in use: stop the services that `bramble disk ls` lists for it");
+                return refuse("is in use: stop what `bramble disk ls` lists for it");
             }
             // It may not be mounted. If it stays mounted, the next test says so.
             let _ = unmount(layout.disk_mount(&name, &disk), UnmountFlags::empty());

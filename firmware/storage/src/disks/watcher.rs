@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_cluster::{ContainerId, DiskSpecs};
+use bramble_cluster::{ContainerId, DiskSpecs, chain};
 use bramble_containers::ContainerState;
 use bramble_host::{
     Places,
@@ -19,7 +19,7 @@ use rustix::process::Signal;
 use tokio::time::{sleep, timeout};
 
 use super::{
-    Disks, Work, data, failed,
+    DiskError, Disks, Work, data, failed,
     mounts::{self, Mounts, is_unplugged},
     on_thread,
 };
@@ -30,6 +30,9 @@ const REPORT_DELAY: Duration = Duration::from_millis(500);
 /// How long the leader has to stop the tasks of an unplugged disk, which it then starts again
 /// whatever their restart policy.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Lets replicated volumes report the loss of their disk before the node reboots.
+const FAILOVER_DELAY: Duration = Duration::from_secs(5);
 
 /// Where the loop sends its findings.
 pub struct Reports {
@@ -130,6 +133,8 @@ impl Watcher {
             let own = layout.clone();
             if on_thread(move || Ok(data::needs_reboot(&own))).await == Ok(true) {
                 tracing::warn!("the data disk was unplugged or has returned; rebooting");
+                sleep(FAILOVER_DELAY).await;
+                drop(on_thread(stop_replicas).await);
                 (reports.reboot)();
             }
         }
@@ -197,6 +202,16 @@ impl Watcher {
             start_detach(unwanted.point.clone());
         }
     }
+}
+
+/// A copy without its disk holds back I/O, and a daemon with a thread that waits for it cannot exit.
+fn stop_replicas() -> Result<(), DiskError> {
+    if let Err(error) = bramble_drbd::shut_down() {
+        tracing::error!(error = chain(&error), "failed to stop a replicated volume; resetting");
+        // Like a power cut, which the node's own state survives.
+        bramble_host::power::reboot();
+    }
+    Ok(())
 }
 
 /// The last unmount of a file system waits for its disk or server.

@@ -63,11 +63,12 @@ pub(super) fn contents(device: &Device) -> String {
 fn adopted(disk: &DiskStatus, node: Option<&NodeDisks>) -> [(&'static str, String); 11] {
     let device = node.and_then(|node| node.devices.iter().find(|it| it.uuid == disk.source));
     let data = node.and_then(|node| node.data.as_ref()).filter(|data| data.uuid == disk.source);
+    let users = [&disk.services[..], &disk.containers].concat().join(", ");
     let details = [
         Some(disk.message.clone()).filter(|message| !message.is_empty()),
         data.map(|_| "holds the node's data".to_owned()),
         disk.read_only.then(|| "read-only".to_owned()),
-        (!disk.services.is_empty()).then(|| format!("used by {}", disk.services.join(", "))),
+        (!users.is_empty()).then(|| format!("used by {users}")),
     ];
     let (node, device) = match disk.node.as_str() {
         "" => ("all", disk.source.as_str()),

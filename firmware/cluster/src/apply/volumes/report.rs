@@ -36,6 +36,7 @@ impl ClusterState {
         }
         for copy in &report.copies {
             self.register_copy(copy, report, stamp);
+            self.follow_disk(copy, stamp);
         }
         for volume in &provisional {
             self.resolve_provisional(volume, report, stamp);

@@ -153,7 +153,7 @@ export function OffsiteDialog({ settings: current, onSaved, onClose }) {
     disabled=${!key || hasPassword} onSubmit=${enable} onClose=${onClose}>
     <${Notice} title="Keep the address, its credentials and the recovery key outside the cluster">
       ${settings
-        ? 'The cluster never shows them again. Enter the credentials, the key and any variables or certificate anew.'
+        ? 'The cluster never shows them, so enter the credentials, the key and any variables or certificate again.'
         : 'You need all three to restore after the cluster is lost.'}
     <//>
     <div class="split">
