@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn a_feature_is_for_the_images_it_names() {
         let features = features(&folder()).unwrap();
-        assert!(features["storage"].is_for("rpi") && !features["storage"].is_for("qemu-arm64"));
+        assert!(features["storage"].is_for("rpi") && !features["storage"].is_for("qemu-x86_64"));
         assert!(features["files"].is_for("qemu-arm64"));
         assert!(features["files"].boot.contains(&"vfat".to_owned()));
     }
