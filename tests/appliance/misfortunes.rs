@@ -106,6 +106,8 @@ fn a_few_bad_blocks_a_garbled_identity_and_a_full_data_partition() {
     board.card().garble(crate::card::DATA, 1 << 20, 256 << 10);
     let console = board.boot();
     println!("it says: {:#?}", console.problems());
+    // An observer that gets no answer from the busy node would bootstrap a cluster of its own.
+    console.wait_for("session opened", crate::machine::BOOT);
     drop(works(&segment, &board));
     board.cut_power();
 
