@@ -35,7 +35,8 @@ fn a_failed_deployment_is_undone_whole_and_later_rollbacks_skip_it() {
         project.await_output(SERVICES, &format!("shop_cache {replicas}\nshop_web 1/1"));
         assert_eq!(project.run("bramble stack export shop"), good);
         assert_eq!(project.run("bramble exec shop_web ls /conf"), "good");
-        assert_eq!(project.run("bramble exec shop_cache.1 cat /run/secrets/cache"), "hunter2");
+        // Scaling down may keep any slot.
+        assert_eq!(project.run("bramble exec shop_cache cat /run/secrets/cache"), "hunter2");
     };
 
     compose(&project, "valkey");
