@@ -4,7 +4,7 @@ use crate::lifecycle::{
     catalog::Kind,
     model::{BOTH, EMPTY, Volume},
     stack::{Stack, VOLUMES},
-    world::{Effect, NODES, World},
+    world::{Effect, NODES, World, text},
 };
 
 /// Every prune on every node. Only the volumes of a removed stack may go.
@@ -96,7 +96,11 @@ pub(super) fn refusals(world: &mut World) -> Option<Effect> {
     world.run("truncate --size=-20 bad.tar.zst");
     world.refuse(&format!("bramble volume restore {name} bad.tar.zst --stop"), "truncated");
     if world.backups.iter().any(|backup| backup.kind == Kind::Stored) {
-        world.refuse("bramble volume rm backups", "--delete-backups");
+        // After a cluster restore, the name also belongs to the lost target.
+        let volumes = world.list("/bramble/volumes?all=1");
+        let target = volumes.iter().find(|it| it["Name"] == "backups" && it["Status"] == "ready");
+        let id = text(&target.expect("the target is listed")["ID"]);
+        world.refuse(&format!("bramble volume rm {id}"), "--delete-backups");
     }
     if world.backups.iter().any(|backup| backup.kind == Kind::Stack) {
         world.refuse("bramble stack restore shop", "--overwrite");
