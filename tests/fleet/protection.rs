@@ -90,3 +90,18 @@ fn one_setting_backs_up_present_and_later_applications() {
     project.refused("bramble stack backup first", "--to");
     project.run("ls ../1/data/volumes/backups/data/first*.stack.json");
 }
+
+/// `stack protect` and `stack test-failover` wait for this.
+#[test]
+fn an_application_runs_after_its_one_time_step_has_finished() {
+    let project = Project::new(1);
+    let setup = "services:\n  setup: {image: busybox, command: 'true'}";
+    project.write(
+        "compose.yml",
+        &stack(&["rows"]).replace("board2", "board1").replace("services:", setup),
+    );
+    project.run("bramble stack deploy -c compose.yml shop");
+    project.await_output("docker service ps shop_setup", "Complete");
+    let status = project.lab.get(1, "/bramble/protection").unwrap();
+    assert_eq!(status["Applications"][0]["IsRunning"], true, "{status}");
+}

@@ -6,7 +6,10 @@ use std::{collections::BTreeSet, sync::Arc};
 use bramble_api_types::protection::{
     ApplicationStatus, BackupSettings, DataStatus, ProtectionStatus,
 };
-use bramble_cluster::{BackupPolicy, ClusterState, ServiceMode, StackPolicy, Volume};
+use bramble_cluster::{
+    BackupPolicy, ClusterState, DesiredState, RestartCondition, ServiceMode, StackPolicy,
+    TaskState, Volume,
+};
 use bramble_planner::{
     backup::protection::Loss,
     health::Condition,
@@ -92,7 +95,13 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
 fn is_running(state: &ClusterState, application: &str) -> bool {
     members(state, application).all(|service| match service.spec.mode {
         ServiceMode::Replicated { replicas } if !service.is_stopped => {
-            let running = state.tasks_of(service.id).filter(|task| state.runs(task));
+            // A one-time step, such as a `chown`, has finished instead.
+            let may_finish = service.spec.task.restart.condition != RestartCondition::Any;
+            let running = state.tasks_of(service.id).filter(|task| {
+                let is_complete = task.status.state == TaskState::Complete
+                    && task.desired == DesiredState::Running;
+                state.runs(task) || (may_finish && is_complete)
+            });
             u32::try_from(running.count()).is_ok_and(|count| count >= replicas)
         }
         _ => true,
