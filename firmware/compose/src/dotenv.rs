@@ -1,14 +1,15 @@
 //! Parser for `.env` and `env_file` files.
 
-use crate::{files::Environment, template::substitute};
-
-/// Maximum total size of a file's values.
-const BYTES: usize = 4 << 20;
+use crate::{budget::Budget, files::Environment, template::substitute};
 
 /// Parses an environment file. Values may refer to earlier variables or to those in `outer`.
-pub(crate) fn read(text: &str, outer: &Environment) -> Result<Environment, String> {
-    let (mut found, mut known) = (Environment::new(), outer.clone());
-    let mut bytes = 0;
+pub(crate) fn read(
+    text: &str,
+    outer: &Environment,
+    budget: &mut Budget,
+) -> Result<Environment, String> {
+    budget.spend(text.len())?;
+    let mut found = Environment::new();
     let mut rest = text.strip_prefix('\u{feff}').unwrap_or(text);
     let line_of = |rest: &str| text[..text.len() - rest.len()].matches('\n').count() + 1;
     loop {
@@ -36,6 +37,7 @@ pub(crate) fn read(text: &str, outer: &Environment) -> Result<Environment, Strin
         if !has_value {
             // A bare name inherits its value from `outer`.
             if let Some(value) = outer.get(&name) {
+                budget.spend(value.len()).map_err(fail)?;
                 found.insert(name, value.clone());
             }
             rest = &rest[end..];
@@ -44,14 +46,9 @@ pub(crate) fn read(text: &str, outer: &Environment) -> Result<Environment, Strin
         let after = rest[end + 1..].trim_start_matches([' ', '\t', '\r']);
         let (value, after) = value(after).map_err(&fail)?;
         let value = match value {
-            Text::Plain(value) => substitute(&value, &known).map_err(&fail)?,
+            Text::Plain(value) => substitute(&value, &[&found, outer], budget).map_err(&fail)?,
             Text::Literal(value) => value,
         };
-        bytes += value.len();
-        if bytes > BYTES {
-            return Err(fail(format!("the values exceed {BYTES} bytes in total")));
-        }
-        known.insert(name.clone(), value.clone());
         found.insert(name, value);
         rest = after;
     }
@@ -104,7 +101,7 @@ mod tests {
         let outer: Environment = [("HOME".to_owned(), "/root".to_owned())].into();
         let text =
             "# first\nA=1 # one\nexport B = \"two\\n$A\"\nC='$A'\nHOME\nD: x#y\nE=\n\nF=\\$5";
-        let mut found = read(text, &outer).expect("a valid file");
+        let mut found = read(text, &outer, &mut Budget::default()).expect("a valid file");
         // A backslash escapes only within double quotes.
         assert_eq!(found.remove("F").as_deref(), Some("\\$5"));
         let found: Vec<_> = found.iter().map(|(name, value)| (&**name, &**value)).collect();
@@ -112,6 +109,9 @@ mod tests {
             found,
             [("A", "1"), ("B", "two\n1"), ("C", "$A"), ("D", "x#y"), ("E", ""), ("HOME", "/root")]
         );
-        assert!(read("A='open", &outer).is_err_and(|error| error.starts_with("line 1")));
+        assert!(
+            read("A='open", &outer, &mut Budget::default())
+                .is_err_and(|error| error.starts_with("line 1"))
+        );
     }
 }

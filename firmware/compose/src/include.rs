@@ -82,8 +82,7 @@ fn one(
                 );
             }
         };
-        loading.spend(text.len())?;
-        let found = dotenv::read(&text, &outer)
+        let found = dotenv::read(&text, &outer, &mut loading.budget)
             .map_err(|reason| ComposeError::new(reason).in_file(&name))?;
         for (name, value) in found {
             loading.environment.entry(name).or_insert(value);

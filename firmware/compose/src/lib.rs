@@ -22,6 +22,7 @@
 
 #![forbid(unsafe_code)]
 
+mod budget;
 mod canonical;
 pub mod deploy;
 mod dotenv;

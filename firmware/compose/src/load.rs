@@ -8,6 +8,7 @@ use std::{
 use serde_json::Value;
 
 use crate::{
+    budget::Budget,
     canonical,
     error::ComposeError,
     extends,
@@ -59,14 +60,20 @@ pub struct Model {
 
 /// Loads Compose files.
 pub fn load(request: &Request, files: &dyn Files) -> Result<Model, ComposeError> {
-    let mut environment =
-        project::environment(&request.folder, &request.env_files, &request.environment, files)?;
+    let mut budget = Budget::default();
+    let mut environment = project::environment(
+        &request.folder,
+        &request.env_files,
+        &request.environment,
+        files,
+        &mut budget,
+    )?;
     if !request.name.is_empty() {
         environment
             .entry("COMPOSE_PROJECT_NAME".to_owned())
             .or_insert_with(|| request.name.clone());
     }
-    let mut loading = Loading::new(files, environment);
+    let mut loading = Loading::new(files, environment, budget);
     let mut model = Value::Null;
     for file in &request.files {
         model = read(&mut loading, &request.folder, file, model)?;
@@ -94,9 +101,15 @@ fn settle(
         &project::profiles(&request.profiles, &loading.environment),
     )?;
     let folder = (!request.keeps_paths).then_some(request.folder.as_path());
-    normalize::read_files(&mut model, &request.folder, &loading.environment, files)?;
+    normalize::read_files(
+        &mut model,
+        &request.folder,
+        &loading.environment,
+        files,
+        &mut loading.budget,
+    )?;
     let relative_paths = normalize::relative_paths(&model, &request.folder);
-    normalize::settle(&mut model, &name, &loading.environment, folder)?;
+    normalize::settle(&mut model, &name, &loading.environment, folder, &mut loading.budget)?;
     references::keep_used(&mut model)?;
     let mut warnings = loading.warnings;
     warnings.extend(

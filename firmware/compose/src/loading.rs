@@ -8,6 +8,7 @@ use std::{
 use serde_json::Value;
 
 use crate::{
+    budget::Budget,
     error::ComposeError,
     files::{Environment, Files, text},
     lines::Origins,
@@ -25,6 +26,7 @@ pub(crate) type Read = fn(&mut Loading<'_>, &Path, &Path, Value) -> Result<Value
 pub(crate) struct Loading<'a> {
     pub(crate) files: &'a dyn Files,
     pub(crate) environment: Environment,
+    pub(crate) budget: Budget,
     pub(crate) warnings: Vec<String>,
     /// Variables that are not set.
     pub(crate) missing: BTreeSet<String>,
@@ -37,10 +39,10 @@ pub(crate) struct Loading<'a> {
 }
 
 impl<'a> Loading<'a> {
-    pub(crate) fn new(files: &'a dyn Files, environment: Environment) -> Self {
+    pub(crate) fn new(files: &'a dyn Files, environment: Environment, budget: Budget) -> Self {
         let (warnings, missing, open) = (Vec::new(), BTreeSet::new(), Vec::new());
         let origins = Origins::default();
-        Self { files, environment, warnings, missing, open, origins, left: BYTES }
+        Self { files, environment, budget, warnings, missing, open, origins, left: BYTES }
     }
 
     /// Charges input or expansion to the size budget, because a small file can expand enormously.
@@ -72,12 +74,16 @@ impl<'a> Loading<'a> {
                 return Err(ComposeError::new("the top level of a Compose file must be a mapping")
                     .in_file(&name));
             }
-            template::fill(&mut document.root, &self.environment, &mut self.missing).map_err(
-                |error| {
-                    let line = document.line(&error.place);
-                    ComposeError { line, ..error }.in_file(&name)
-                },
-            )?;
+            template::fill(
+                &mut document.root,
+                &self.environment,
+                &mut self.missing,
+                &mut self.budget,
+            )
+            .map_err(|error| {
+                let line = document.line(&error.place);
+                ComposeError { line, ..error }.in_file(&name)
+            })?;
         }
         Ok(documents)
     }

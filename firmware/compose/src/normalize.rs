@@ -8,6 +8,7 @@ use std::{
 use serde_json::{Map, Value, json};
 
 use crate::{
+    budget::Budget,
     canonical::{services, wrong},
     dotenv,
     error::ComposeError,
@@ -63,6 +64,7 @@ pub(crate) fn read_files(
     folder: &Path,
     environment: &Environment,
     files: &dyn Files,
+    budget: &mut Budget,
 ) -> Result<(), ComposeError> {
     for service in services(model) {
         for (key, kept) in [("env_file", "environment"), ("label_file", "labels")] {
@@ -77,8 +79,8 @@ pub(crate) fn read_files(
                     Err(error) => return Err(fail(format!("failed to read the file: {error}"))),
                 };
                 found.extend(match file["format"].as_str() {
-                    Some("raw") => raw(&text),
-                    _ => dotenv::read(&text, environment).map_err(fail)?,
+                    Some("raw") => budget.spend(text.len()).map(|()| raw(&text)).map_err(fail)?,
+                    _ => dotenv::read(&text, environment, budget).map_err(fail)?,
                 });
             }
             let mut all: Map<String, Value> =
@@ -120,6 +122,7 @@ pub(crate) fn settle(
     name: &str,
     environment: &Environment,
     folder: Option<&Path>,
+    budget: &mut Budget,
 ) -> Result<(), ComposeError> {
     if model.get("services").is_none_or(Value::is_null) {
         return Err(ComposeError::new("no services are defined"));
@@ -137,7 +140,7 @@ pub(crate) fn settle(
     let mut uses_default = false;
     for service in services(model) {
         settle_scale(service)?;
-        settle_variables(service, environment);
+        settle_variables(service, environment, budget).map_err(ComposeError::new)?;
         depend_on_links(service);
         if service.get("pull_policy") == Some(&json!("if_not_present")) {
             service.insert("pull_policy".to_owned(), "missing".into());
@@ -170,11 +173,11 @@ pub(crate) fn settle(
                 let own = if is_external { key.clone() } else { format!("{name}_{key}") };
                 object["name"] = own.into();
             }
-            if kind == "configs"
-                && let Some(value) =
-                    object["environment"].as_str().and_then(|it| environment.get(it))
-            {
-                object["content"] = value.clone().into();
+            if let Some(value) = object["environment"].as_str().and_then(|it| environment.get(it)) {
+                budget.spend(value.len()).map_err(ComposeError::new)?;
+                if kind == "configs" {
+                    object["content"] = value.clone().into();
+                }
             }
         }
     }
@@ -210,24 +213,30 @@ fn settle_scale(service: &mut Map<String, Value>) -> Result<(), ComposeError> {
 }
 
 /// A variable without a value inherits it from the environment.
-fn settle_variables(service: &mut Map<String, Value>, environment: &Environment) {
-    let resolve = |variables: Value| {
+fn settle_variables(
+    service: &mut Map<String, Value>,
+    environment: &Environment,
+    budget: &mut Budget,
+) -> Result<(), String> {
+    let mut resolve = |variables: Value| -> Result<_, String> {
         let mut variables = mapping(variables);
         for (name, value) in variables.iter_mut().filter(|(_, value)| value.is_null()) {
+            budget.spend(environment.get(name).map_or(0, String::len))?;
             *value = environment.get(name).cloned().into();
         }
-        variables
+        Ok(variables)
     };
     if let Some(variables) = service.remove("environment") {
-        service.insert("environment".to_owned(), resolve(variables).into());
+        service.insert("environment".to_owned(), resolve(variables)?.into());
     }
     if let Some(build) = service.get_mut("build").and_then(Value::as_object_mut)
         && let Some(arguments) = build.remove("args")
     {
-        let mut arguments = resolve(arguments);
+        let mut arguments = resolve(arguments)?;
         arguments.retain(|_, value| !value.is_null());
         build.insert("args".to_owned(), arguments.into());
     }
+    Ok(())
 }
 
 /// Adds implicit dependencies on the services that this one links to or shares resources with.

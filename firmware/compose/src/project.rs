@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::{
+    budget::Budget,
     dotenv,
     error::ComposeError,
     files::{Environment, Files, is_absent, text},
@@ -26,7 +27,7 @@ pub fn find_files(
     outer: &Environment,
     files: &dyn Files,
 ) -> Result<Vec<PathBuf>, ComposeError> {
-    let environment = environment(directory, env_files, outer, files)?;
+    let environment = environment(directory, env_files, outer, files, &mut Budget::default())?;
     let set = |name: &str| environment.get(name).map(String::as_str).filter(|it| !it.is_empty());
     if let Some(list) = set("COMPOSE_FILE") {
         let separator =
@@ -57,11 +58,12 @@ pub(crate) fn environment(
     env_files: &[PathBuf],
     outer: &Environment,
     files: &dyn Files,
+    budget: &mut Budget,
 ) -> Result<Environment, ComposeError> {
     let (mut environment, default) = (outer.clone(), [PathBuf::from(".env")]);
     for file in if env_files.is_empty() { &default } else { env_files } {
         let found = match text(files, &directory.join(file)) {
-            Ok(text) => dotenv::read(&text, &environment),
+            Ok(text) => dotenv::read(&text, &environment, budget),
             Err(error) if env_files.is_empty() && is_absent(&error) => continue,
             Err(error) => Err(format!("failed to read the file: {error}")),
         };

@@ -1,4 +1,5 @@
-//! Converts values to their schema types. Unknown keys are dropped with a warning.
+//! Converts values to their schema types. Unknown keys are dropped with a warning, unless they are
+//! misspellings that would leave data unsaved.
 
 use bramble_units::{DurationSyntax, format_duration, parse_duration, parse_signed_size};
 use serde_json::{Map, Value, json};
@@ -37,12 +38,56 @@ fn object(
             shaped.insert((*name).to_owned(), value);
         }
     }
-    let unknown = values.into_iter().filter(|(key, _)| !key.starts_with("x-"));
-    warnings.extend(
-        unknown
-            .map(|(key, _)| format!("{} is unknown and is ignored", next(place, &key).join("."))),
-    );
+    for key in values.keys().filter(|key| !key.starts_with("x-")) {
+        let at = next(place, key);
+        let misspelt = nearest(key, fields).filter(|meant| locates_data(place, meant));
+        if let Some(meant) = misspelt.map(str::to_owned).or_else(|| misplaced(&at)) {
+            let reason =
+                format!("unknown key, which would leave data unsaved: did you mean `{meant}`?");
+            return Err(ComposeError::at(&at, reason));
+        }
+        warnings.push(format!("{} is unknown and is ignored", at.join(".")));
+    }
     Ok(shaped)
+}
+
+/// The field that an unknown key is probably a misspelling of.
+fn nearest(key: &str, fields: Fields) -> Option<&'static str> {
+    let key = key.to_lowercase();
+    // The words of `docker run --mount` and other tools.
+    let key = match key.as_str() {
+        "mount" | "mounts" | "binds" => "volumes",
+        "src" => "source",
+        "dst" | "destination" => "target",
+        "driver_options" => "driver_opts",
+        other => other,
+    };
+    let names =
+        fields.iter().map(|(name, _)| *name).filter(|name| name.len().abs_diff(key.len()) <= 2);
+    let (distance, name) = names.map(|name| (strsim::osa_distance(key, name), name)).min()?;
+    (distance <= (name.len() / 3).min(2)).then_some(name)
+}
+
+/// The right path of a key that locates data and is at the wrong level.
+fn misplaced(place: &Place) -> Option<String> {
+    match Vec::from_iter(place.iter().map(String::as_str)).as_slice() {
+        ["services", name, _, .., "volumes"] => Some(format!("services.{name}.volumes")),
+        ["services", _, "volumes", _, "subpath"] => Some("volume.subpath".to_owned()),
+        ["volumes", _, key @ ("device" | "replicas")] => Some(format!("driver_opts.{key}")),
+        _ => None,
+    }
+}
+
+/// Whether a field of the mapping at `place` decides where data is stored.
+fn locates_data(place: &Place, field: &str) -> bool {
+    match Vec::from_iter(place.iter().map(String::as_str)).as_slice() {
+        [] | ["services", _] => matches!(field, "volumes" | "volumes_from"),
+        ["services", _, "volumes", ..] => {
+            matches!(field, "source" | "target" | "type" | "volume" | "subpath")
+        }
+        ["volumes", _] => matches!(field, "driver" | "driver_opts" | "external" | "name"),
+        _ => false,
+    }
 }
 
 fn one(

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::{Number, Value};
 
 use crate::{
+    budget::Budget,
     error::ComposeError,
     files::Environment,
     place::{self, MEMBER, Place, next},
@@ -13,8 +14,6 @@ use crate::{
 
 /// Maximum nesting of variables in defaults.
 const DEPTH: usize = 32;
-/// Bytes that variables may add to a file.
-const BYTES: usize = 4 << 20;
 
 /// The message does not quote the text, which may be a password.
 const INVALID: &str = "invalid interpolation after `${`: use `$$` for a literal dollar sign";
@@ -78,8 +77,9 @@ pub(crate) fn fill(
     value: &mut Value,
     environment: &Environment,
     missing: &mut BTreeSet<String>,
+    budget: &mut Budget,
 ) -> Result<(), ComposeError> {
-    Filling { environment, missing, depth: 0, left: BYTES }.fill_all(value, &Place::new())
+    Filling { scopes: &[environment], missing, depth: 0, budget }.fill_all(value, &Place::new())
 }
 
 impl Cast {
@@ -102,21 +102,28 @@ impl Cast {
     }
 }
 
-/// Interpolates a string.
-pub(crate) fn substitute(text: &str, environment: &Environment) -> Result<String, String> {
+/// Interpolates a string. The first scope that has a variable supplies it.
+pub(crate) fn substitute(
+    text: &str,
+    scopes: &[&Environment],
+    budget: &mut Budget,
+) -> Result<String, String> {
     let missing = &mut BTreeSet::new();
-    Filling { environment, missing, depth: 0, left: BYTES }.fill(text)
+    Filling { scopes, missing, depth: 0, budget }.fill(text)
 }
 
 struct Filling<'a> {
-    environment: &'a Environment,
+    scopes: &'a [&'a Environment],
     missing: &'a mut BTreeSet<String>,
     depth: usize,
-    /// Bytes that variables may still add.
-    left: usize,
+    budget: &'a mut Budget,
 }
 
-impl Filling<'_> {
+impl<'a> Filling<'a> {
+    fn lookup(&self, name: &str) -> Option<&'a String> {
+        self.scopes.iter().find_map(|scope| scope.get(name))
+    }
+
     fn fill_all(&mut self, value: &mut Value, place: &Place) -> Result<(), ComposeError> {
         match value {
             Value::Object(mapping) => {
@@ -165,10 +172,7 @@ impl Filling<'_> {
                 rest = &rest[name.len()..];
                 if name.is_empty() { "$".to_owned() } else { self.value(name) }
             };
-            self.left = self
-                .left
-                .checked_sub(value.len())
-                .ok_or_else(|| format!("variables expand to more than {BYTES} bytes"))?;
+            self.budget.spend(value.len())?;
             filled.push_str(&value);
         }
         filled.push_str(rest);
@@ -189,7 +193,7 @@ impl Filling<'_> {
             Some(rest) => (true, rest),
             None => (false, rest),
         };
-        let known = self.environment.get(name).filter(|value| !(counts_empty && value.is_empty()));
+        let known = self.lookup(name).filter(|value| !(counts_empty && value.is_empty()));
         let known = known.cloned();
         let operator = rest.chars().next()?;
         let other = &rest[operator.len_utf8()..];
@@ -213,7 +217,7 @@ impl Filling<'_> {
     }
 
     fn value(&mut self, name: &str) -> String {
-        self.environment.get(name).cloned().unwrap_or_else(|| {
+        self.lookup(name).cloned().unwrap_or_else(|| {
             self.missing.insert(name.to_owned());
             String::new()
         })
@@ -252,7 +256,7 @@ mod tests {
     fn interpolation_matches_compose() {
         let environment: Environment =
             [("A", "one"), ("EMPTY", "")].map(|(name, value)| (name.into(), value.into())).into();
-        let fill = |text: &str| substitute(text, &environment);
+        let fill = |text: &str| substitute(text, &[&environment], &mut Budget::default());
         for (text, expected) in [
             ("$A-${A}", "one-one"),
             ("$$A", "$A"),

@@ -389,3 +389,37 @@ volumes: {data: {}}
     let released: ServiceSpec = serde_json::from_value(released).expect("a valid request");
     assert_eq!(only_service(text), Ok(released));
 }
+
+#[test]
+fn a_misspelt_key_that_locates_data_is_refused() {
+    for (service, volume, meant) in [
+        ("volume: ['./data:/data']", "", "volumes"),
+        ("Volumes: ['./data:/data']", "", "volumes"),
+        ("mounts: ['./data:/data']", "", "volumes"),
+        ("deploy: {volumes: ['./data:/data']}", "", "services.db.volumes"),
+        ("volumes: ['data:/data']", "device: /dev/sda1", "driver_opts.device"),
+        ("volumes-from: [other]", "", "volumes_from"),
+        ("volumes: [{type: volume, src: data, target: /data}]", "", "source"),
+        ("volumes: ['data:/data']", "extrenal: true", "external"),
+        ("volumes: ['data:/data']", "driver-opts: {type: nfs}", "driver_opts"),
+    ] {
+        let text =
+            format!("services:\n  db: {{image: db, {service}}}\nvolumes: {{data: {{{volume}}}}}");
+        let error = deploy(&[("/lab/compose.yml", text.leak())]).unwrap_err().to_string();
+        assert!(error.contains(&format!("did you mean `{meant}`?")), "{error}");
+    }
+}
+
+#[test]
+fn all_uses_of_variables_share_one_budget() {
+    let variables: &str = format!("A=0123456789\n{}", "A=$A$A\n".repeat(15)).leak();
+    for setting in ["env_file: .env", "label_file: .env", "environment: [A]", "command: [$A]"] {
+        let load = |count: u32| {
+            let services = (0..count).map(|it| format!("s{it}: {{image: db, {setting}}}"));
+            let text = format!("services: {{{}}}", Vec::from_iter(services).join(", "));
+            deploy(&[("/lab/compose.yml", text.leak()), ("/lab/.env", variables)]).map(drop)
+        };
+        load(2).unwrap();
+        assert!(load(150).unwrap_err().to_string().contains("more than 4 MiB"), "{setting}");
+    }
+}

@@ -1,0 +1,19 @@
+//! The limit on what the variables of one project may expand to.
+
+/// A small file can repeat a variable, or an environment file, until it fills a node's memory.
+const BYTES: usize = 4 << 20;
+
+/// The bytes that a project has used.
+#[derive(Debug, Default)]
+pub(crate) struct Budget(usize);
+
+impl Budget {
+    pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), String> {
+        self.0 = self.0.saturating_add(bytes);
+        if self.0 > BYTES {
+            let limit = BYTES >> 20;
+            return Err(format!("the project's variables expand to more than {limit} MiB"));
+        }
+        Ok(())
+    }
+}
