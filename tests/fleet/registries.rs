@@ -157,3 +157,40 @@ fn a_stack_follows_its_tag_in_a_private_registry() {
     assert_eq!(check()["State"], "unknown");
     project.refused(update, "failed to look up");
 }
+
+#[test]
+fn a_moved_tag_is_installed_only_on_request() {
+    let project = Project::new(1);
+    let registry = Registry::start(&project.lab);
+    let (image, docker) = ("localhost:5001/app:1", "docker --config client");
+    registry.fill(&project.lab, "127.0.0.1:5001/app:1");
+    let write = |setting: &str| {
+        let service = format!("image: '{image}', deploy: {{update_config: {{monitor: 100ms}}}}");
+        project.write("app.yaml", &format!("services: {{web: {{{service}, {setting}}}}}"));
+    };
+    let deploy = |setting: &str, options: &str| {
+        write(setting);
+        let output = project.run(&format!("bramble stack deploy -c app.yaml app {options} 2>&1"));
+        let format = "{{.Spec.TaskTemplate.ContainerSpec.Image}}";
+        (project.run(&format!("docker service inspect -f {format} app_web")), output)
+    };
+    write("pull_policy: never");
+    project.refused("bramble stack deploy -c app.yaml app", "its pull_policy is never");
+    write("");
+    project.run(&format!("{docker} login -u me -p secret localhost:5001"));
+    project.run(&format!("{docker} stack deploy --with-registry-auth -c app.yaml app"));
+    let (old, _) = deploy("", "");
+
+    project.run(&format!("docker tag busybox {image} && {docker} push {image}"));
+    project.run(&format!("docker image rm --force {image}"));
+    assert_eq!(deploy("pull_policy: missing", "").0, old);
+    assert_eq!(deploy("pull_policy: never", "").0, old);
+    assert_eq!(deploy("environment: [A=1]", "--resolve-image changed").0, old);
+    let (new, _) = deploy("", "");
+    assert_ne!(new, old);
+
+    project.run("bramble stack rollback app");
+    let (kept, output) = deploy("", "");
+    assert!(kept == old && output.contains("was rolled back"), "{output}");
+    assert_eq!(deploy("", "--resolve-image always").0, new);
+}

@@ -1,6 +1,6 @@
 //! Stacks, the changes of a deployment, and the layout of their volumes.
 
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, str::FromStr};
 
 use bramble_cluster::{DocumentKind, StackOwner};
 use serde::{Deserialize, Serialize};
@@ -337,6 +337,50 @@ pub struct LayoutRequest {
     pub paths: BTreeMap<String, LocalPath>,
     /// For each service with `volumes_from`: the service or container names, and whether each is read-only.
     pub volumes_from: BTreeMap<String, Vec<(String, bool)>>,
+    /// When to look up tags, if the user has chosen.
+    pub resolve_image: Option<ResolveImage>,
+    /// The pull policy of each service.
+    pub pull_policies: BTreeMap<String, PullPolicy>,
+}
+
+/// Docker's `--resolve-image`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ResolveImage {
+    /// Look up every tag.
+    Always,
+    /// Keep the digest of a service whose image name is unchanged.
+    Changed,
+    /// As `Changed`, and prefer the cluster's copy of a new image.
+    Never,
+}
+
+impl FromStr for ResolveImage {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "always" => Ok(Self::Always),
+            "changed" => Ok(Self::Changed),
+            "never" => Ok(Self::Never),
+            _ => Err("expected always, changed or never"),
+        }
+    }
+}
+
+/// Where a service's image comes from.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PullPolicy {
+    /// Its registry.
+    #[default]
+    Always,
+    /// The cluster, or else its registry.
+    Missing,
+    /// The cluster.
+    Never,
+    /// A build of this deployment.
+    Build,
 }
 
 /// A relative path as the client finds it.
@@ -374,6 +418,8 @@ pub struct Layout {
     pub services: Vec<(String, Vec<Mount>)>,
     /// For each `bramble.directory`, the local paths to send, by their path in the volume.
     pub contents: BTreeMap<String, BTreeMap<String, String>>,
+    /// The image and digest of each service whose tag is not to be looked up.
+    pub images: BTreeMap<String, String>,
     /// The volumes to create first, each with the ID of its node.
     pub adoptions: Vec<(String, NewVolume)>,
     /// Warnings for the user.

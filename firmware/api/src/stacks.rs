@@ -73,7 +73,11 @@ async fn deploy(
     body: Body,
 ) -> Result<Json<StackPlan>, ApiError> {
     let sources = body::read(body::json_within(BYTES, &headers, body).await?)?;
+    let resolve_image = parameters.get("resolve-image").map(str::parse).transpose();
     let options = DeployOptions {
+        resolve_image: resolve_image.map_err(|reason| {
+            ControlError::BadRequest(format!("invalid resolve-image: {reason}"))
+        })?,
         prunes: parameters.flag("prune"),
         is_dry_run: parameters.flag("dry-run"),
         credentials: credentials::of_request(&headers),

@@ -25,7 +25,7 @@ use bramble_api_types::{
     document::DocumentSpec,
     network::NewNetwork,
     service::ServiceSpec,
-    stack::{SourceTree, StackSources, StackSpec},
+    stack::{PullPolicy, ResolveImage, SourceTree, StackSources, StackSpec},
     volume::NewVolume,
 };
 use serde_json::Value;
@@ -78,6 +78,10 @@ pub struct Stack {
     pub builds: Vec<ImageBuild>,
     /// The services whose image is built only if it cannot be found.
     pub optional_builds: BTreeSet<String>,
+    /// When to look up tags, if the user has chosen.
+    pub resolve_image: Option<ResolveImage>,
+    /// The `pull_policy` of each service that avoids its registry.
+    pub(crate) pull_policies: BTreeMap<String, PullPolicy>,
     /// The files and variables to store with it.
     pub sources: StackSources,
     /// The metadata of those files.
@@ -147,6 +151,11 @@ fn objects(
         if service.get("image").is_some() && service["pull_policy"] != "build" {
             stack.optional_builds.insert(spec.name.clone());
         }
+        stack.pull_policies.extend(match service["pull_policy"].as_str() {
+            Some("missing") => Some((spec.name.clone(), PullPolicy::Missing)),
+            Some("never") => Some((spec.name.clone(), PullPolicy::Never)),
+            _ => None,
+        });
         if service.get("volumes_from").is_some() {
             stack.volumes_from.insert(spec.name.clone(), relations.volumes_from(service));
         }

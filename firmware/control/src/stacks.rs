@@ -4,6 +4,7 @@ mod base;
 mod build;
 mod data_plan;
 mod deployer;
+mod digests;
 pub mod layout;
 mod location;
 pub mod restore;
@@ -18,7 +19,7 @@ mod watched;
 
 use std::sync::Arc;
 
-use bramble_api_types::stack::{Base, StackPlan, StackSources, StackSpec};
+use bramble_api_types::stack::{Base, ResolveImage, StackPlan, StackSources, StackSpec};
 use bramble_compose::{
     deploy::{Cluster, check, commit, existing, needed_builds, prepare, preview},
     stack::{Stack, Step, plan, removal},
@@ -35,6 +36,8 @@ pub struct DeployOptions {
     pub prunes: bool,
     /// Whether to return the plan without applying it.
     pub is_dry_run: bool,
+    /// When to look up tags, if the user has chosen.
+    pub resolve_image: Option<ResolveImage>,
     /// The registry credentials for the images of all services.
     pub credentials: Option<Credentials>,
     /// The state that the stack must be in. The files of a revision lend their owners to those with
@@ -58,6 +61,7 @@ pub async fn deploy(
     let omitted = sources.omitted.clone();
     let loaded = bramble_threads::spawn_blocking(move || load(&name, sources, previous));
     let (mut stack, files) = loaded.await.map_err(|error| ControlError::internal(&error))??;
+    stack.resolve_image = options.resolve_image;
     if options.base.is_some() {
         base::warn_of_omitted(&mut stack, &omitted);
     }
@@ -97,12 +101,12 @@ fn load(
 
 async fn deploy_loaded(
     control: &Arc<Control>,
-    stack: Stack,
+    mut stack: Stack,
     files: &Directory,
     DeployOptions { prunes, is_dry_run, credentials, base, .. }: DeployOptions,
 ) -> Result<StackPlan, ControlError> {
     let deployer = Deployer::new(control, credentials).expecting(base);
-    let mut builds = needed_builds(&deployer, &stack, false).await;
+    let mut builds = needed_builds(&deployer, &mut stack, false).await;
     let contexts = builds.iter().map(|it| {
         build::Context::new(it, files).map_err(|reason| stack.refuse(&it.service, reason))
     });

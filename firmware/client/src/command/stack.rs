@@ -14,6 +14,7 @@ mod waiting;
 mod watch;
 
 use anyhow::{Context, Result, bail};
+use bramble_api_types::stack::ResolveImage;
 use bramble_compose::{
     deploy::{Cluster, Preview, check, commit, existing, needed_builds, prepare, preview},
     stack::{STACK_LABEL, Stack as Objects, Step, plan, removal},
@@ -50,6 +51,9 @@ pub enum Stack {
         /// Include the objects that `deploy --prune` would remove
         #[arg(long)]
         prune: bool,
+        /// When to look up image tags: always, changed or never (default: as each `pull_policy` says, except for versions that were rolled back)
+        #[arg(long, value_name = "WHEN")]
+        resolve_image: Option<ResolveImage>,
         #[command(flatten)]
         format: PlanFormat,
     },
@@ -116,6 +120,9 @@ pub struct Deploy {
     /// Remove services, networks, secrets and configs that are no longer in the Compose files
     #[arg(long)]
     prune: bool,
+    /// When to look up image tags: always, changed or never (default: as each `pull_policy` says, except for versions that were rolled back)
+    #[arg(long, value_name = "WHEN")]
+    resolve_image: Option<ResolveImage>,
     /// Also build the images that already exist
     #[arg(long)]
     build: bool,
@@ -138,10 +145,10 @@ impl Stack {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         match self {
             Self::Deploy(deploy) => deploy.run(client).await,
-            Self::Diff { name, sources, prune, format } => {
+            Self::Diff { name, sources, prune, resolve_image, format } => {
                 let disk = Disk::default();
                 let is_unchanged = async {
-                    let wanted = sources.stack(name.as_deref(), &disk)?;
+                    let wanted = sources.stack(name.as_deref(), resolve_image, &disk)?;
                     let preview = diff(client, wanted, &disk, prune, &format).await?;
                     if !preview.unknown_secrets.is_empty() {
                         bail!("failed to compare secrets: {}", preview.unknown_secrets.join(", "));
@@ -195,7 +202,7 @@ impl Deploy {
             return watch::watch(&self, client).await;
         }
         let disk = Disk::default();
-        let wanted = self.sources.stack(self.name.as_deref(), &disk)?;
+        let wanted = self.sources.stack(self.name.as_deref(), self.resolve_image, &disk)?;
         if self.dry_run {
             return diff(client, wanted, &disk, self.prune, &self.format).await.map(drop);
         }
@@ -211,11 +218,11 @@ impl Deploy {
     async fn apply(
         &self,
         client: &Client,
-        wanted: Objects,
+        mut wanted: Objects,
         disk: &Disk,
         is_again: bool,
     ) -> Result<Deployment> {
-        let builds = needed_builds(client, &wanted, self.build).await;
+        let builds = needed_builds(client, &mut wanted, self.build).await;
         if !builds.is_empty() {
             // A build moves a tag and takes minutes, so other errors are found first.
             builds.iter().try_for_each(build::check)?;
@@ -272,12 +279,12 @@ impl Deploy {
 /// Prints what a deployment would change.
 async fn diff(
     client: &Client,
-    wanted: Objects,
+    mut wanted: Objects,
     disk: &Disk,
     prune: bool,
     format: &PlanFormat,
 ) -> Result<Preview> {
-    let builds = needed_builds(client, &wanted, false).await;
+    let builds = needed_builds(client, &mut wanted, false).await;
     builds.iter().try_for_each(build::check)?;
     let (wanted, _) = prepare(client, wanted, disk).await?;
     warn(&wanted.warnings);

@@ -29,6 +29,8 @@ pub async fn prepare<C: Cluster>(
         services: stack.services.clone(),
         paths,
         volumes_from: stack.volumes_from.clone(),
+        resolve_image: stack.resolve_image,
+        pull_policies: stack.pull_policies.clone(),
     };
     let images = match cluster.layout(&stack.name, &request).await? {
         Some(layout) => apply(&mut stack, layout, files)?,
@@ -93,6 +95,9 @@ fn apply(
             }
         }
         service.task_template.container_spec.mounts = mounts;
+        if let Some(image) = layout.images.get(&service.name) {
+            service.task_template.container_spec.image.clone_from(image);
+        }
     }
     stack.adoptions = layout.adoptions;
     stack.warnings.extend(layout.warnings);

@@ -2,17 +2,18 @@
 
 use bramble_api_types::{
     network_labels::{ADDRESSES_LABEL, HOST_IPS_LABEL},
-    stack::{Accepted, DeployRequest, StackSpec},
+    stack::{Accepted, DeployRequest, PullPolicy, StackSpec},
 };
-use bramble_cluster::NETWORK_OF_LABEL;
+use bramble_cluster::{ImageName, NETWORK_OF_LABEL};
 
 use super::Cluster;
 use crate::stack::{ImageBuild, Stack, Step};
 
 /// The images that a deployment must build. `is_forced` includes those that can be found.
+/// The services that use them are marked, so that they do not keep their running images.
 pub async fn needed_builds(
     cluster: &impl Cluster,
-    stack: &Stack,
+    stack: &mut Stack,
     is_forced: bool,
 ) -> Vec<ImageBuild> {
     let mut needed = Vec::new();
@@ -20,6 +21,13 @@ pub async fn needed_builds(
         let is_optional = !is_forced && stack.optional_builds.contains(&build.service);
         if !is_optional || cluster.image_digest(&build.tags[0]).await.is_none() {
             needed.push(build.clone());
+        }
+    }
+    let full = |name: &String| name.parse().ok().map(|name: ImageName| name.full());
+    let tags = Vec::from_iter(needed.iter().flat_map(|build| &build.tags).map(full));
+    for service in &stack.services {
+        if tags.contains(&full(&service.task_template.container_spec.image)) {
+            stack.pull_policies.insert(service.name.clone(), PullPolicy::Build);
         }
     }
     needed

@@ -113,8 +113,9 @@ fn service_labels(
 
 /// Warnings for the unsupported values of supported keys.
 fn ignored_values(service: &Value) -> impl Iterator<Item = String> {
-    let policy =
-        service["pull_policy"].as_str().filter(|it| !matches!(*it, "always" | "missing" | "build"));
+    let policy = service["pull_policy"]
+        .as_str()
+        .filter(|it| !matches!(*it, "always" | "missing" | "never" | "build"));
     let policy =
         policy.map(|it| format!("pull_policy `{it}` is ignored: each deployment checks the tag"));
     // Links and shared namespaces imply `restart`.

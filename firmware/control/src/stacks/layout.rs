@@ -22,6 +22,7 @@ use bramble_planner::volumes::options::unapplied;
 use futures_util::future::join_all;
 
 use self::facts::{Facts, Refusal};
+use super::digests;
 use crate::{
     Control,
     images::declared_volumes,
@@ -33,12 +34,15 @@ use crate::{
 pub async fn plan(
     control: &Control,
     stack: String,
-    request: LayoutRequest,
+    mut request: LayoutRequest,
     credentials: Option<Credentials>,
 ) -> Layout {
-    let layout =
-        gather(control, stack, request, credentials).await.and_then(|facts| decide(&facts));
-    layout.unwrap_or_else(|it| Layout { refusal: Some(it), ..Layout::default() })
+    let layout = async {
+        // An image declares volumes, so its digest is chosen first.
+        let pinned = digests::pin(control, &stack, &mut request, credentials.as_ref()).await?;
+        decide(&gather(control, stack, request, credentials).await?, pinned)
+    };
+    layout.await.unwrap_or_else(|it| Layout { refusal: Some(it), ..Layout::default() })
 }
 
 /// Warnings about files that nodes did not deliver or remove. Runs on the leader.
@@ -130,8 +134,8 @@ fn absolute(source: &str) -> String {
     format!("/{}", source.trim_start_matches('/'))
 }
 
-fn decide(facts: &Facts) -> Result<Layout, Refusal> {
-    let (mut layout, mut services) = (Layout::default(), facts.services.clone());
+fn decide(facts: &Facts, mut layout: Layout) -> Result<Layout, Refusal> {
+    let mut services = facts.services.clone();
     directories::assign(facts, &mut services, &mut layout)?;
     let Facts { state, survey, .. } = facts;
     layout.warnings.extend(leftover_files(state, survey, &facts.stack));

@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use bramble_api_types::stack::ResolveImage;
 use bramble_compose::{
     Environment, Files, Model, Request, default_files, deploy::load_stack, find_files, load,
     stack::Stack,
@@ -36,8 +37,14 @@ pub struct Sources {
 
 impl Sources {
     /// Loads the stack that the files describe, and prints its warnings.
-    pub(super) fn stack(&self, name: Option<&str>, disk: &Disk) -> Result<Stack> {
+    pub(super) fn stack(
+        &self,
+        name: Option<&str>,
+        resolve_image: Option<ResolveImage>,
+        disk: &Disk,
+    ) -> Result<Stack> {
         let mut stack = load_stack(&self.request(name.unwrap_or_default(), disk)?, disk)?;
+        stack.resolve_image = resolve_image;
         warn(&std::mem::take(&mut stack.warnings));
         Ok(stack)
     }
@@ -161,7 +168,7 @@ mod tests {
             env_files: Vec::new(),
         };
         let disk = Disk::default();
-        let stack = sources.stack(Some("shop"), &disk)?;
+        let stack = sources.stack(Some("shop"), None, &disk)?;
         assert_eq!((stack.services.len(), disk.has_changed()), (2, false));
         for (name, text) in [
             ("compose.yaml", "services: [broken"),
@@ -176,7 +183,7 @@ mod tests {
             disk.look_again();
             assert!(!disk.has_changed(), "{name}");
         }
-        assert!(sources.stack(Some("shop"), &disk).is_err());
+        assert!(sources.stack(Some("shop"), None, &disk).is_err());
         file("compose.yaml", "services: {web: {image: a}}")?;
         assert!(disk.has_changed(), "what is broken is watched, too");
         Ok(())

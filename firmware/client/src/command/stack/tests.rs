@@ -25,7 +25,7 @@ async fn diff_status(comparison: (&str, &str)) -> Result<ExitCode> {
     std::fs::write(directory.path().join("key.txt"), "hunter2")?;
     let line = Line::try_parse_from(["stack", "diff", "shop", "-c", &file.to_string_lossy()])?;
     let Stack::Diff { sources, .. } = &line.stack else { bail!("expected `diff`") };
-    let stack = sources.stack(Some("shop"), &Disk::default())?;
+    let stack = sources.stack(Some("shop"), None, &Disk::default())?;
     let secrets = serde_json::json!([{"ID": "k", "Spec": stack.secrets[0]}]).to_string();
     let services = serde_json::json!([{"ID": "w", "Spec": stack.services[0]}]).to_string();
     let (missing, none) = (("404 Not Found", "{}"), ("200 OK", "[]"));

@@ -51,7 +51,7 @@ async fn deploy_once(
     disk: &Disk,
     end: &CancellationToken,
 ) -> bool {
-    let wanted = match deploy.sources.stack(deploy.name.as_deref(), disk) {
+    let wanted = match deploy.sources.stack(deploy.name.as_deref(), deploy.resolve_image, disk) {
         Ok(wanted) => wanted,
         Err(error) => {
             eprintln!("bramble: {error:#}\nThe stack was not changed.");

@@ -94,7 +94,7 @@ function Editor({ stack, start }) {
     if (nameError) return;
     try {
       const [path, body] = [url`/bramble/stacks/${name}`, toSources(draft)];
-      const query = { base: base.number, 'base-time': base.time, prune: true };
+      const query = { base: base.number, 'base-time': base.time, prune: true, 'resolve-image': 'changed' };
       const plan = await post(path, body, { query: { ...query, 'dry-run': true } });
       plan.Warnings.unshift(...undeliveredEdits(draft, start.original), ...movedTags(plan));
       setPlanned({ plan, draft, apply: () => track(name, 'Deployment', () => post(path, body, { query })) });

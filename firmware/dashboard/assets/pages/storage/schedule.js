@@ -70,7 +70,8 @@ async function saveInStack({ name, key, file, base, sources }, labels) {
     sources.Files[file] = toBase64(new TextEncoder().encode(composeFile(key, labels)));
   }
   const path = url`/bramble/stacks/${name}`;
-  const plan = await post(path, sources, { query: { base, 'dry-run': true } });
+  const query = { base, 'resolve-image': 'changed' };
+  const plan = await post(path, sources, { query: { ...query, 'dry-run': true } });
   const changesMore = plan.Changes.some(({ Differences }) =>
     Differences.length === 0 || Differences.some(({ Field }) => !/bramble\.(backup|time-zone)/.test(Field)));
   const isStopped = stacks().some((stack) => stack.name === name && stack.is_stopped);
@@ -82,7 +83,7 @@ async function saveInStack({ name, key, file, base, sources }, labels) {
     </div>`,
     action: 'Deploy',
   });
-  if (isAccepted) await post(path, sources, { query: { base } });
+  if (isAccepted) await post(path, sources, { query });
   return isAccepted;
 }
 
