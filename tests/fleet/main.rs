@@ -21,6 +21,7 @@ mod cluster_backup;
 mod cold_start;
 mod commands;
 mod compose_cases;
+mod compose_lifecycle;
 mod computer;
 mod containers;
 mod corruption;

@@ -228,7 +228,9 @@ impl Board {
         for report in &plan.reports {
             let task = self.agent.observed.tasks.entry(report.id).or_default();
             let state = report.status.state;
-            task.reported = Some(Reported { state, at: clock, is_acknowledged: false });
+            let is_slow_start = report.status.is_slow_start();
+            task.reported =
+                Some(Reported { state, is_slow_start, at: clock, is_acknowledged: false });
         }
         let wake_at = plan.wake_at.map(|at| at.as_millis() - self.skew);
         let wake_at = wake_at.into_iter().chain(self.agent.writing.as_ref().map(|it| it.0)).min();

@@ -92,6 +92,8 @@ mod tests {
             home_places: Vec::new(),
             registry_login: Default::default(),
             network_of: None,
+            allows_slow_start: false,
+            container_name: String::new(),
             service_labels: Default::default(),
         };
         fill(&task, &BoardFacts { hostname: "shed".to_owned(), ..BoardFacts::default() })

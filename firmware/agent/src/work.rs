@@ -183,7 +183,8 @@ impl Work {
 
     /// Marks a report as acknowledged, because the outbox guarantees its delivery.
     pub(crate) fn reported(&mut self, report: &TaskReport, now: Timestamp) {
-        let reported = Reported { state: report.status.state, at: now, is_acknowledged: true };
+        let (state, is_slow_start) = (report.status.state, report.status.is_slow_start());
+        let reported = Reported { state, is_slow_start, at: now, is_acknowledged: true };
         self.tasks.entry(report.id).or_default().reported = Some(reported);
     }
 

@@ -51,7 +51,10 @@ async fn of_service(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let state = control.cluster.state();
-    let service = lookup::service(&state, &id)?;
+    let service = match state.service_by_container_name(&id) {
+        Some(service) => service,
+        None => lookup::service(&state, &id)?,
+    };
     let style = Style::parse(&parameters, service.spec.task.container.has_terminal)?;
     Ok(answer(&control, Subject::Service(service.id), style, query(&parameters)?))
 }

@@ -181,6 +181,10 @@ pub struct AssignedTask {
     pub service_labels: Labels,
     /// For a sidecar that has not started: the task whose network namespace it joins.
     pub network_of: Option<TaskId>,
+    /// Whether a health check that has never passed is only reported.
+    pub allows_slow_start: bool,
+    /// The `container_name` of its service; empty if it has none.
+    pub container_name: String,
 }
 
 /// A container's attachment to a network.

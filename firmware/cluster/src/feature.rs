@@ -43,6 +43,8 @@ pub enum Feature {
     Protection,
     /// Adopted disks and network shares.
     Disks,
+    /// Tasks that outlive a failing first health check, and answer to their container name.
+    ComposeTasks,
 }
 
 /// A member's release lacks a feature.
@@ -69,7 +71,9 @@ impl Feature {
                 Command::Volume(ReplicationStep::Grow(0).at(VolumeId::from_random(0), 0))
             }
             Self::Protection => Command::Protection(crate::ProtectionCommand::Redirect),
-            Self::Disks => Command::Disk(crate::DiskCommand::Remove(String::new())),
+            Self::Disks | Self::ComposeTasks => {
+                Command::Disk(crate::DiskCommand::Remove(String::new()))
+            }
             Self::Offsite => Command::Offsite(OffsiteCommand::Disable),
             Self::OffsiteVolumes => {
                 let volumes = [Default::default()].into();
@@ -115,6 +119,7 @@ impl fmt::Display for Feature {
             Self::Verification => "volume verification",
             Self::Protection => "protection policies",
             Self::Disks => "disks and shares",
+            Self::ComposeTasks => "Compose's task life cycle",
             Self::Offsite => "off-site backups",
             Self::OffsiteVolumes => "off-site status for each volume",
             Self::Ingress => "ingress",

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::{ClusterState, DesiredState, NodeId, NodeState, Service, ServiceMode, Task, TaskState};
+use crate::{
+    ClusterState, DesiredState, NodeId, NodeState, Service, ServiceMode, ServiceSpec, Task,
+    TaskState,
+};
 
 /// A service's replica counts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -21,6 +24,11 @@ impl ClusterState {
         let node = task.node.and_then(|node| self.node(node));
         task.status.state == TaskState::Running
             && node.is_some_and(|node| node.status.state != NodeState::Down)
+    }
+
+    /// Whether a service follows Compose's life cycle, because `bramble stack` deployed it.
+    pub fn follows_compose(&self, spec: &ServiceSpec) -> bool {
+        spec.stack().is_some_and(|stack| self.stacks().contains_key(stack))
     }
 
     /// How many tasks of a service run. One that is about to end does not count any more.

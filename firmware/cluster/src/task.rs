@@ -196,6 +196,14 @@ pub struct TaskStatus {
     pub pid: Option<u32>,
 }
 
+impl TaskStatus {
+    /// Whether the container runs on although its health check has used up its retries without ever
+    /// passing. No other status of a starting task has an error.
+    pub fn is_slow_start(&self) -> bool {
+        self.state == TaskState::Starting && !self.error.is_empty()
+    }
+}
+
 /// Truncates a task message to the limit. Common messages are interned.
 pub(crate) fn words(text: &str) -> ArcStr {
     static USUAL: [ArcStr; 4] =

@@ -163,6 +163,9 @@ impl<'a> Named<'a> {
         if let Some(volume) = state.volumes().replicated_named(name).filter(|_| !is_hostname) {
             return Ok(Self::Volume(volume));
         }
+        if let Some(service) = state.service_by_container_name(name).filter(|_| !is_hostname) {
+            return Ok(Self::Service(service));
+        }
         match lookup::node(state, name) {
             Err(error) if is_unknown(&error) => {}
             found => return found.map(|node| Self::Node(node)),

@@ -5,10 +5,10 @@ mod pinned;
 use std::{collections::BTreeMap, sync::Arc};
 
 use bramble_cluster::{
-    AssignedDocument, AssignedTask, Assignment, Changes, ClusterState, DesiredState, Digest,
-    DocumentRevision, Generation, ImageReference, Labels, MountKind, Node, NodeId, NodeState,
-    OnPartition, Peer, PinnedSlots, Service, Slot, Task, TaskId, TaskSpec, TaskState, TaskStatus,
-    VolumeCopy, plain_options, template::SERVICE_LABELS,
+    AssignedDocument, AssignedTask, Assignment, CONTAINER_NAME_LABEL, Changes, ClusterState,
+    DesiredState, Digest, DocumentRevision, Feature, Generation, ImageReference, Labels, MountKind,
+    Node, NodeId, NodeState, OnPartition, Peer, PinnedSlots, Service, Slot, Task, TaskId, TaskSpec,
+    TaskState, TaskStatus, VolumeCopy, plain_options, template::SERVICE_LABELS,
 };
 
 use crate::{
@@ -28,10 +28,11 @@ pub fn assignment(state: &ClusterState, node: NodeId, term: u64) -> Assignment {
     let mut images = Images { state, node, known: BTreeMap::new() };
     let pinned = pinned::slots(state, node);
     let documents = documents(state, node, &pinned);
+    let has_compose_tasks = !state.stacks().is_empty() && state.supports(Feature::ComposeTasks);
     let tasks = state
         .tasks_on(node)
         .filter(|task| task.status.state != TaskState::Orphaned)
-        .map(|task| assigned(task, &mut images))
+        .map(|task| assigned(task, &mut images, has_compose_tasks))
         .collect();
     Assignment {
         generation: Generation { term, version: state.version() },
@@ -74,6 +75,8 @@ pub fn detached_task(
         volumes: Vec::new(),
         service_labels: service.spec.labels.clone(),
         network_of: None,
+        allows_slow_start: false,
+        container_name: String::new(),
     };
     (task, documents.collect())
 }
@@ -88,6 +91,7 @@ pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: N
         || before.networks() != after.networks()
         || before.images() != after.images()
         || before.volumes() != after.volumes()
+        || before.stacks().keys().ne(after.stacks().keys())
         || changes
             .services
             .iter()
@@ -176,7 +180,7 @@ fn node_spec(state: &ClusterState, task: &Task) -> Arc<TaskSpec> {
     spec
 }
 
-fn assigned<'a>(task: &'a Task, images: &mut Images<'a>) -> AssignedTask {
+fn assigned<'a>(task: &'a Task, images: &mut Images<'a>, has_compose_tasks: bool) -> AssignedTask {
     let (state, is_withheld) = (images.state, is_withheld(images.state, task));
     let Found { image, holders, is_to_pull } = images.find(&task.spec.container.image);
     // Holders only matter to a node that has yet to fetch the image.
@@ -185,6 +189,9 @@ fn assigned<'a>(task: &'a Task, images: &mut Images<'a>) -> AssignedTask {
     let volumes = if is_fetching { volumes(state, task) } else { Some(Vec::new()) };
     let needs_owner = is_fetching && !task.spec.network_of.is_empty();
     let owner = state.joinable_tasks(&task.spec).find(|it| needs_owner && it.node == task.node);
+    let compose = state.service(task.service).map(|service| &service.spec);
+    let compose = compose.filter(|spec| has_compose_tasks && state.follows_compose(spec));
+    let container_name = compose.and_then(|spec| spec.labels.get(CONTAINER_NAME_LABEL));
     AssignedTask {
         id: task.id,
         service: task.service,
@@ -200,6 +207,8 @@ fn assigned<'a>(task: &'a Task, images: &mut Images<'a>) -> AssignedTask {
             || (needs_owner && owner.is_none())
             || handover::holder(state, task).is_some(),
         network_of: owner.map(|owner| owner.id),
+        allows_slow_start: compose.is_some(),
+        container_name: container_name.cloned().unwrap_or_default(),
         service_labels: template_labels(state, task).cloned().unwrap_or_default(),
         volumes: volumes.unwrap_or_default(),
         attachments: attachments(state, task),

@@ -10,8 +10,9 @@ mod crash_loop;
 mod volume;
 
 use bramble_cluster::{
-    ClusterState, DesiredState, Node, NodeId, NodeState, PROBLEMS_LABEL, RestartCondition, Service,
-    ServiceId, Task, TaskState, Timestamp, UpdateState, Volume, VolumeId, counted,
+    ClusterState, DesiredState, Node, NodeId, NodeState, PROBLEMS_LABEL, RestartCondition,
+    SCHEDULE_LABEL, Service, ServiceId, Task, TaskState, Timestamp, UpdateState, Volume, VolumeId,
+    counted,
 };
 
 pub(crate) use self::crash_loop::crash_loop;
@@ -191,6 +192,18 @@ pub fn longest_crash_loop(
         .tasks_of(service.id)
         .filter_map(|task| crash_loop(state, now, task))
         .max_by_key(|it| it.exits)
+}
+
+/// Whether a job without a schedule has failed and will not be retried.
+pub fn is_failed_job(state: &ClusterState, service: &Service) -> bool {
+    let mut claims =
+        state.tasks_of(service.id).filter(|task| task.desired == DesiredState::Running);
+    service.spec.mode.is_job()
+        && !service.spec.labels.contains_key(SCHEDULE_LABEL)
+        && claims.any(|task| {
+            matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
+                && restart::next_at(task).is_none()
+        })
 }
 
 /// The problem of a task that ended and is not replaced, unless it completed its work.

@@ -77,7 +77,7 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
         || changes.services.iter().any(|change| change.alters(mapped))
         || changes.tasks.iter().any(|change| {
             let [was, is] = change.sides().map(|task| place(after, task?));
-            was != is
+            was != is || change.sides().into_iter().flatten().any(|it| it.status.is_slow_start())
         })
 }
 
@@ -104,7 +104,8 @@ fn place(state: &ClusterState, task: &Task) -> Option<MappedTask> {
     let node = state.node(task.node?)?;
     // The task status on a down node is stale.
     let is_there = node.status.state != NodeState::Down;
-    (task.status.state == TaskState::Running && is_there).then(|| MappedTask {
+    let is_up = task.status.state == TaskState::Running || serves_unhealthy(state, task);
+    (is_up && is_there).then(|| MappedTask {
         service: task.service,
         slot: task.slot,
         node: node.id,
@@ -112,6 +113,12 @@ fn place(state: &ClusterState, task: &Task) -> Option<MappedTask> {
         is_serving: task.desired == DesiredState::Running,
         hostname: hostname(state, task, node),
     })
+}
+
+/// A check that can never pass must not make a service unreachable, so a slow start gets connections
+/// while its service has no healthy task.
+fn serves_unhealthy(state: &ClusterState, task: &Task) -> bool {
+    task.status.is_slow_start() && !state.tasks_of(task.service).any(|other| state.runs(other))
 }
 
 /// The host name by which others find a task. That of its node keeps meaning the node.

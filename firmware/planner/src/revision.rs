@@ -181,7 +181,7 @@ impl<'a> Judge<'a> {
                 }
                 self.after(task.started_at.unwrap_or(status.since) + steady.max(monitor))
             }
-            _ if task.node.is_none()
+            _ if (task.node.is_none() || status.is_slow_start())
                 && !status.error.is_empty()
                 && !status.error.starts_with("waits for ") =>
             {

@@ -48,6 +48,8 @@ fn assignment(ids: &[TaskId]) -> Assignment {
         home_places: Vec::new(),
         registry_login: Default::default(),
         network_of: None,
+        allows_slow_start: false,
+        container_name: String::new(),
         service_labels: Default::default(),
     };
     Assignment { tasks: ids.iter().map(task).collect(), ..Assignment::default() }
@@ -142,7 +144,12 @@ fn reports_are_remembered_for_one_session() {
     work.reported(&TaskReport { id: ID, status }, at(5));
     let reported =
         |work: &Work| work.observed(&containers(&None), None, |it| it).tasks[&ID].reported;
-    let expected = Reported { state: TaskState::Running, at: at(5), is_acknowledged: true };
+    let expected = Reported {
+        state: TaskState::Running,
+        is_slow_start: false,
+        at: at(5),
+        is_acknowledged: true,
+    };
     assert_eq!(reported(&work), Some(expected));
     work.forget_reports();
     assert_eq!(reported(&work), None);

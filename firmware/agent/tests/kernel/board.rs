@@ -146,6 +146,8 @@ impl Board {
             home_places: Vec::new(),
             registry_login: Default::default(),
             network_of: None,
+            allows_slow_start: false,
+            container_name: String::new(),
             service_labels: Default::default(),
         }
     }

@@ -113,7 +113,9 @@ impl Exec {
 async fn first_running_task(client: &Client, service: &Service) -> Result<String> {
     let filters = [format!("service={}", service.id), "desired-state=running".to_owned()];
     let tasks = ps::tasks(client, &filters).await?.into_iter();
-    let first = tasks.filter(|task| task.status.state == "running").min_by_key(|task| task.slot);
+    // A task whose health check has not passed can be entered too.
+    let live = tasks.filter(|task| matches!(task.status.state.as_str(), "running" | "starting"));
+    let first = live.min_by_key(|task| (task.status.state != "running", task.slot));
     let name = &service.spec.name;
     let reason = || format!("service {name} has no running task: see `bramble why {name}`");
     Ok(first.with_context(reason)?.id)

@@ -160,8 +160,9 @@ impl ClusterState {
                 continue;
             }
             self.change_task(report.id, stamp, |task| {
-                let has_run = status.state == TaskState::Running;
-                if has_run && task.started_at.is_none() {
+                // A slow start may write data, but a rollout's timers count from the passed check.
+                let has_run = status.state == TaskState::Running || status.is_slow_start();
+                if has_run && (task.started_at.is_none() || task.status.is_slow_start()) {
                     task.started_at = Some(status.since);
                 }
                 task.status = status;
@@ -261,6 +262,10 @@ fn next_status(task: &Task, reported: &TaskStatus, stamp: Stamp) -> TaskStatus {
 fn is_forward(current: &TaskStatus, next: &TaskStatus) -> bool {
     if current.state.is_terminal() {
         return false;
+    }
+    // A restarted daemon begins its health checks again, which must not take a slow start's traffic away.
+    if current.is_slow_start() {
+        return next.state > current.state;
     }
     next.state > current.state || (next.state == current.state && next != current)
 }

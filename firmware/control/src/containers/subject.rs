@@ -7,7 +7,7 @@ use std::{
 
 use bramble_agent::LocalContainer;
 use bramble_api_types::task::name_in_service;
-use bramble_cluster::{ContainerId, Digest, Mount, MountKind, Timestamp};
+use bramble_cluster::{ContainerId, DesiredState, Digest, Mount, MountKind, Timestamp};
 use bramble_containers::{ContainerRoot, ContainerState, Layout, anonymous_name, identity, now};
 use bramble_engine::{Container, EngineError, MountPoint, MountType, Phase, State};
 use bramble_workload::{Config, EffectiveSpec, HostConfig};
@@ -41,11 +41,18 @@ impl Subject {
     /// Finds a container by its ID, its name or a unique prefix of its ID. A slot (`web.2`) names
     /// its latest container on this node.
     pub fn find(control: &Control, name: &str) -> Result<Self, ControlError> {
-        match control.engine.find(name) {
+        let (plain, layout) = (name.trim_start_matches('/'), control.engine.keeper().layout());
+        let standalone = control.engine.find(name);
+        // A name such as `db` is also the prefix of an ID.
+        if !standalone.as_ref().is_ok_and(|it| it.name.trim_start_matches('/') == plain)
+            && let Some(container) = with_container_name(control, plain)
+        {
+            return Ok(Self::task(layout, container));
+        }
+        match standalone {
             Err(EngineError::NotFound { .. }) => {}
             found => return Ok(Self::standalone(found?)),
         }
-        let (plain, layout) = (name.trim_start_matches('/'), control.engine.keeper().layout());
         let mut matches = Vec::new();
         for container in control.containers.list().into_iter().filter(|_| !plain.is_empty()) {
             if task_name(&container) == plain {
@@ -179,6 +186,14 @@ impl Subject {
         let user = identity(&self.rootfs(control).await?, &self.config.user);
         user.map_err(|error| ControlError::BadRequest(error.to_string()))
     }
+}
+
+/// The container of the current task of the service with this `container_name`.
+fn with_container_name(control: &Control, name: &str) -> Option<LocalContainer> {
+    control.containers.list().into_iter().filter(|_| !name.is_empty()).find(|container| {
+        let task = container.task.as_ref();
+        task.is_some_and(|it| it.container_name == name && it.desired == DesiredState::Running)
+    })
 }
 
 /// The running container that a task name matches, or else the one that exited last.

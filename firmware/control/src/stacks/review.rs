@@ -6,7 +6,7 @@ use bramble_cluster::{
     ClusterState, ContainerNetwork, DIRECTORY_LABEL, Feature, STACK_LABEL, SUBPATH_LABEL,
     ServiceMode, ServiceSpec, StackDeployment,
 };
-use bramble_planner::{backup::label_warnings, volumes::handover};
+use bramble_planner::{backup::label_warnings, unplaceable, volumes::handover};
 
 use crate::services::data::{has_same_target, mounts, source_of};
 
@@ -39,8 +39,12 @@ pub(super) fn review(
             spec,
         );
         let twin = handover::twin_warning(after, spec, |other| other.spec.stack() == Some(stack));
-        let found =
-            [sidecar, order, twin].into_iter().flatten().chain(label_warnings(after, service));
+        let is_idle = spec.mode == ServiceMode::Replicated { replicas: 0 };
+        let placement = unplaceable(after, &spec.task).filter(|_| !is_idle);
+        let found = [sidecar, order, twin, placement]
+            .into_iter()
+            .flatten()
+            .chain(label_warnings(after, service));
         warnings.extend(found.map(|warning| format!("{name}: {warning}")));
         for port in &spec.endpoint.ports {
             for ip in port.host_ips.iter().filter(|ip| !can_publish_on(after, **ip)) {

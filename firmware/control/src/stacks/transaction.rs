@@ -12,7 +12,7 @@ use bramble_cluster::{
     operation::OperationCommand,
 };
 use bramble_images::Credentials;
-use bramble_planner::revision::closing_command;
+use bramble_planner::{health::is_failed_job, revision::closing_command};
 use futures_util::future::join_all;
 use hyper::StatusCode;
 
@@ -316,7 +316,10 @@ impl<'a> Transaction<'a> {
             request::translate(state, submitted.clone().into(), previous)?;
         spec.labels.insert(STACK_LABEL.to_owned(), self.deployment.name.clone());
         spec.registry_login = login.unwrap_or_else(|| request::stored_login(&spec, previous));
-        Arc::make_mut(&mut spec.task).force_update = previous.map_or(0, |it| it.task.force_update);
+        // A failed job runs again, because its cause may have been corrected outside the stack's files.
+        Arc::make_mut(&mut spec.task).force_update = existing.map_or(0, |service| {
+            service.spec.task.force_update.saturating_add(is_failed_job(state, service).into())
+        });
         if let Some(network) =
             spec.task.networks.iter().find(|it| lookup::network(state, &it.target).is_err())
         {

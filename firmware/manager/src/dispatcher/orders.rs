@@ -71,12 +71,16 @@ pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
                 volumes,
                 service_labels,
                 network_of,
+                allows_slow_start,
+                container_name,
             } = new;
             let is_fetching = status.state < TaskState::Starting;
             *id == old.id
                 && *desired == old.desired
                 && *image == old.image
                 && *is_withheld == old.is_withheld
+                && *allows_slow_start == old.allows_slow_start
+                && *container_name == old.container_name
                 && (!is_fetching
                     || (*image_holders == old.image_holders
                         && *volumes == old.volumes

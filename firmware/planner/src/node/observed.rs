@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use bramble_cluster::{TaskId, TaskSpec, TaskState, Timestamp};
+use bramble_cluster::{AssignedTask, TaskId, TaskSpec, TaskState, Timestamp};
 
 /// What a node knows of its own tasks and of its leader.
 ///
@@ -137,10 +137,22 @@ pub enum StopReason {
 pub struct Reported {
     /// The reported state.
     pub state: TaskState,
+    /// Whether it reported a slow start.
+    pub is_slow_start: bool,
     /// When it was last sent.
     pub at: Timestamp,
     /// Whether the leader confirmed that it is committed.
     pub is_acknowledged: bool,
+}
+
+impl ObservedTask {
+    /// Whether a failing health check is only reported. Killing a database while it initializes or
+    /// migrates can leave its files half written.
+    pub(super) fn may_stay_unhealthy(&self, order: &AssignedTask) -> bool {
+        // An assignment is not sent again for a new status, so the session's own report counts too.
+        let reported = self.reported.map(|reported| reported.state).unwrap_or_default();
+        order.allows_slow_start && reported.max(order.status.state) < TaskState::Running
+    }
 }
 
 impl Phase {

@@ -3,15 +3,17 @@
 use bramble_cluster::{AssignedTask, DesiredState, TaskReport, TaskState, TaskStatus, Timestamp};
 
 use super::{Health, ObservedTask, Phase, Planning, REPORT_AGAIN_AFTER, StopReason};
+use crate::why::words::because;
 
 impl Planning<'_> {
     /// Plans an assigned task's report or its retry.
     pub(super) fn report(&mut self, order: &AssignedTask, task: &ObservedTask) {
         let Some(status) = status(order, task, self.now) else { return };
-        if status.state <= order.status.state {
+        let progress = (status.state, status.is_slow_start());
+        if progress <= (order.status.state, order.status.is_slow_start()) {
             return;
         }
-        let reported = task.reported.filter(|reported| reported.state == status.state);
+        let reported = task.reported.filter(|sent| (sent.state, sent.is_slow_start) == progress);
         let is_due = reported.is_none_or(|reported| {
             !reported.is_acknowledged && self.has_come(reported.at + REPORT_AGAIN_AFTER)
         });
@@ -54,13 +56,22 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
             TaskStatus { error: error.into(), ..plain(TaskState::Failed, *at, "failed") }
         }
         Phase::Running { pid, started_at } | Phase::Stopping { pid, started_at, .. } => {
-            let running = match task.health {
+            let waiting =
+                || plain(TaskState::Starting, *started_at, "waiting for the health check to pass");
+            let running = match &task.health {
                 Health::Untested => plain(TaskState::Running, *started_at, "started"),
                 // Later timers count from when it became healthy.
                 Health::Healthy => plain(TaskState::Running, now, "started"),
-                Health::Starting | Health::Unhealthy { .. } => {
-                    plain(TaskState::Starting, *started_at, "waiting for the health check to pass")
+                Health::Unhealthy { output } if task.may_stay_unhealthy(order) => {
+                    let error = format!(
+                        "still running, but its health check has never passed{}",
+                        because(output.trim())
+                    );
+                    TaskStatus { error: error.into(), ..waiting() }
                 }
+                // It has been reported as running, and is about to be stopped.
+                Health::Unhealthy { .. } if order.allows_slow_start => return None,
+                Health::Starting | Health::Unhealthy { .. } => waiting(),
             };
             TaskStatus { pid: Some(*pid), ..running }
         }

@@ -45,7 +45,9 @@ impl Planning<'_> {
                 self.act(signal(id, spec, StopReason::Ordered));
             }
             Phase::Running { .. }
-                if goal == Goal::Run && matches!(task.health, Health::Unhealthy { .. }) =>
+                if goal == Goal::Run
+                    && matches!(task.health, Health::Unhealthy { .. })
+                    && !order.is_some_and(|order| task.may_stay_unhealthy(order)) =>
             {
                 self.act(signal(id, spec, StopReason::Unhealthy));
             }

@@ -47,6 +47,8 @@ fn order(number: u128, desired: DesiredState, state: TaskState) -> AssignedTask 
         home_places: Vec::new(),
         registry_login: Default::default(),
         network_of: None,
+        allows_slow_start: false,
+        container_name: String::new(),
         service_labels: Default::default(),
     }
 }
@@ -273,7 +275,8 @@ fn a_report_is_repeated_until_it_is_acknowledged() {
     let plan = |is_acknowledged, now| {
         let mut observed = observed(running());
         observed.confirmed_at = Some(now);
-        let reported = Reported { state: TaskState::Running, at: NOW, is_acknowledged };
+        let reported =
+            Reported { state: TaskState::Running, is_slow_start: false, at: NOW, is_acknowledged };
         observed.tasks.get_mut(&id(1)).expect("task 1").reported = Some(reported);
         plan_node(&assignment, &observed, now)
     };

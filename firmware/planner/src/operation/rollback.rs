@@ -22,7 +22,14 @@ pub(super) fn next(
         Phase::Undoing if work.revision.is_none() && work.objects.is_empty() => {
             Next::fail("no previous version to roll back to".to_owned())
         }
-        Phase::Undoing => Next::Revert,
+        Phase::Undoing => match migrating(state, work) {
+            Some(name) => Next::fail(format!(
+                "not rolled back, because {name} may still be migrating its data: check its log, \
+                 then wait or run `bramble stack rollback {}`",
+                work.stack
+            )),
+            None => Next::Revert,
+        },
         phase => {
             let (deployed, monitors) =
                 ((work.watched, operation.updated_at), phase == Phase::Staging);
@@ -42,4 +49,13 @@ pub(super) fn next(
             }
         }
     }
+}
+
+/// A service whose new task has writable data and has not passed its health check.
+fn migrating<'a>(state: &'a ClusterState, work: &'a Rollback) -> Option<&'a str> {
+    let mut tasks = state.services_of(&work.stack).flat_map(|service| state.tasks_of(service.id));
+    let found = tasks.find(|task| {
+        task.status.is_slow_start() && task.spec.writes_data() && task.spec_version >= work.watched
+    });
+    found.map(|task| task.service_name.as_str())
 }

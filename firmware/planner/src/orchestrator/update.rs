@@ -209,7 +209,7 @@ pub(super) fn is_dirty(view: &View<'_>, service: &Service, task: &Task) -> bool 
         && view.board_of(task).is_none_or(|board| !filter::meets(board.node, wanted))
 }
 
-fn runs_the_same(one: &TaskSpec, other: &TaskSpec) -> bool {
+pub(crate) fn runs_the_same(one: &TaskSpec, other: &TaskSpec) -> bool {
     one.container == other.container
         && one.resources == other.resources
         && one.restart == other.restart
@@ -282,6 +282,10 @@ fn look_at<'t, 'a>(
 /// Whether a task counts as a failure of the rollout that created it: it could not run, or ended
 /// within the monitored time.
 fn has_failed(task: &Task, config: &UpdateConfig) -> bool {
+    // A rollback would interrupt a migration, and a pause would outlast a start that is only slow.
+    if task.status.is_slow_start() {
+        return config.failure_action == FailureAction::Rollback && !task.spec.writes_data();
+    }
     let has_ended_badly = match task.status.state {
         TaskState::Failed | TaskState::Rejected => true,
         // Something that should keep running has ended.

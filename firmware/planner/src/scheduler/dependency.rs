@@ -1,9 +1,14 @@
 //! Startup dependencies, set by a label such as `db=healthy setup=done`.
 //!
-//! They delay only a service's first task. After that, the service must tolerate the loss of a
-//! dependency, as it must a node failure.
+//! They delay a service's first task and, in a stored stack, its first task after a deployment that
+//! changes both services. Otherwise the service must tolerate the loss of a dependency, as it must a
+//! node failure.
 
-use bramble_cluster::{Change, ClusterState, DesiredState, Service, ServiceMode, Task, TaskState};
+use bramble_cluster::{
+    Change, ClusterState, DesiredState, SCHEDULE_LABEL, Service, ServiceMode, Task, TaskState,
+};
+
+use crate::orchestrator::update::{is_going_on, runs_the_same};
 
 /// The label that names other services and what is to be true of them: `started`, `healthy`, `done`.
 const DEPENDS_LABEL: &str = "bramble.depends-on";
@@ -11,11 +16,12 @@ const DEPENDS_LABEL: &str = "bramble.depends-on";
 /// Describes a service's unmet dependency.
 pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String> {
     let needed = service.spec.labels.get(DEPENDS_LABEL)?;
-    if state.tasks_of(service.id).any(|task| has_started(service, task)) {
+    let has_run = state.tasks_of(service.id).any(|task| has_started(service, task));
+    if has_run && !is_redeployed(state, service) {
         return None;
     }
-    // A service that ran without a dependency before a restore does not wait for it afterwards.
-    let is_resuming = service.resumed > service.spec_version;
+    // A service that ran without a dependency before a restore or update does not wait for it afterwards.
+    let is_resuming = has_run || service.resumed > service.spec_version;
     needed.split_whitespace().find_map(|needed| {
         let (name, condition) = needed.split_once('=').unwrap_or((needed, "started"));
         let Some(other) = state.service_by_name(name) else {
@@ -24,7 +30,18 @@ pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String>
         if is_resuming && other.spec.mode == (ServiceMode::Replicated { replicas: 0 }) {
             return None;
         }
-        let mut tasks = state.tasks_of(other.id);
+        let is_changed = other.spec_version >= service.spec_version
+            && state.follows_compose(&service.spec)
+            && !other.spec.labels.contains_key(SCHEDULE_LABEL);
+        if has_run && !is_changed {
+            return None;
+        }
+        let mut tasks = state.tasks_of(other.id).filter(|task| {
+            !is_changed
+                || task.spec_version == other.spec_version
+                || (task.desired == DesiredState::Running
+                    && runs_the_same(&task.spec, &other.spec.task))
+        });
         // A task with a health check is running only once healthy.
         let (is_met, what) = match condition {
             "done" => (is_done(state, other), "to complete successfully"),
@@ -33,6 +50,14 @@ pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String>
         };
         (!is_met).then(|| format!("waits for {name} {what}"))
     })
+}
+
+/// Whether a service has yet to start the first task of an update.
+fn is_redeployed(state: &ClusterState, service: &Service) -> bool {
+    let mut current =
+        state.tasks_of(service.id).filter(|it| it.spec_version == service.spec_version);
+    (is_going_on(service) || service.spec.mode.is_job())
+        && !current.any(|task| has_started(service, task))
 }
 
 /// After a restore, the services start in order again. A completed task does not run again.

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use bramble_cluster::{
-    Availability, Constraint, ConstraintOperator, Node, NodeState, Platform, PortProtocol,
-    Resources, Role, Service, Slot, TaskSpec, UpdateOrder, counted,
+    Availability, ClusterState, Constraint, ConstraintOperator, Node, NodeState, Platform,
+    PortProtocol, Resources, Role, Service, Slot, TaskSpec, UpdateOrder, counted,
 };
 
 use super::task_counts::TaskCounts;
@@ -219,6 +219,24 @@ fn condition(board: &Board<'_>) -> Option<Refusal<'static>> {
 fn hindrance<'a>(board: &Board<'a>, spec: &TaskSpec) -> Option<Refusal<'a>> {
     let unmounted = || board.cluster.unmounted_disk(board.node, spec);
     unfitness(board.node, spec).or_else(|| unmounted().map(|name| Refusal::Disk(name)))
+}
+
+/// Why no node could run a task even if all were ready and idle.
+pub fn unplaceable(state: &ClusterState, spec: &TaskSpec) -> Option<String> {
+    let mut refused = BTreeMap::<_, usize>::new();
+    let mut largest = Resources::default();
+    for node in state.task_nodes().filter(|node| !node.has_left) {
+        let (total, needs) = (node.description.resources, &spec.resources);
+        largest.memory_bytes = largest.memory_bytes.max(total.memory_bytes);
+        largest.nano_cpus = largest.nano_cpus.max(total.nano_cpus);
+        let memory = (needs.reserved_memory_bytes > total.memory_bytes).then_some(Refusal::Memory);
+        let cpu = (needs.reserved_nano_cpus > total.nano_cpus).then_some(Refusal::Cpu);
+        let disk = state.unmounted_disk(node, spec).map(|name| Refusal::Disk(name));
+        *refused.entry(unfitness(node, spec).or(disk).or(memory).or(cpu)?).or_default() += 1;
+    }
+    let clauses =
+        refused.into_iter().map(|(refusal, count)| clause(refusal, Some(count), largest, spec));
+    Some(format!("no node can run it: {}", Vec::from_iter(clauses).join(", ")))
 }
 
 /// Whether a node [`meets`] a task's requirements and has mounted its disks. Disks come and go, so

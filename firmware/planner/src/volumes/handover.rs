@@ -85,7 +85,7 @@ pub(crate) fn explain_wait(state: &ClusterState, task: &Task) -> Option<String> 
 
 /// Whether updates and rollbacks of a service stop first, whatever their configured order.
 pub(crate) fn must_stop_first(state: &ClusterState, spec: &ServiceSpec) -> bool {
-    spec.stack().is_some_and(|stack| state.stacks().contains_key(stack))
+    state.follows_compose(spec)
         && matches!(spec.mode, ServiceMode::Replicated { replicas: ..=1 })
         && !spec.allows_overlap()
         && spec.written_data(ServiceId::default(), FIRST).any(|data| !data.is_remote)

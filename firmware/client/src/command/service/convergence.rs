@@ -299,7 +299,8 @@ fn judge(
         task.status.state == "pending" && !error.is_empty() && !error.starts_with("waits for ")
     };
     let is_failing = of_now().filter(|task| has_failed(task)).count() >= FAILURES
-        || of_now().any(finds_no_board);
+        || of_now().any(finds_no_board)
+        || of_now().any(|task| task.status.state == "starting" && !task.status.err.is_empty());
     if awaits_schedule(service, tasks, current) {
         return Progress::There { wanted: 0 };
     }

@@ -75,7 +75,8 @@ fn has_temporary_volume(facts: &Facts, service: &str, target: &Path, is_declared
     let tasks = service.flat_map(|service| facts.state.tasks_of(service.id));
     tasks
         .filter(|task| {
-            task.status.state == TaskState::Running && task.desired == DesiredState::Running
+            (task.status.state == TaskState::Running || task.status.is_slow_start())
+                && task.desired == DesiredState::Running
         })
         .any(|task| {
             let mount =

@@ -101,7 +101,11 @@ impl Offline {
         for task in &self.assignment.tasks {
             let is_serving = observed.tasks.get(&task.id).is_some_and(|it| {
                 matches!(it.phase, Phase::Running { .. })
-                    && matches!(it.health, Health::Untested | Health::Healthy)
+                    && match it.health {
+                        Health::Untested | Health::Healthy => true,
+                        Health::Unhealthy { .. } => task.allows_slow_start,
+                        Health::Starting => false,
+                    }
             });
             if is_serving {
                 let hostname = Some(&task.spec.container.hostname).filter(|it| !it.contains("{{"));

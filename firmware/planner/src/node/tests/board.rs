@@ -166,7 +166,8 @@ impl Board {
                 assert!(report.status.state > believed, "a report that is not forward");
                 let task = self.observed.tasks.entry(report.id).or_default();
                 let (state, at) = (report.status.state, self.now);
-                task.reported = Some(Reported { state, at, is_acknowledged: false });
+                let is_slow_start = report.status.is_slow_start();
+                task.reported = Some(Reported { state, is_slow_start, at, is_acknowledged: false });
             }
             if plan.actions.is_empty() {
                 assert!(plan.wake_at.is_none_or(|at| at > self.now), "woken for nothing");

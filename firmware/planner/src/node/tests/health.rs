@@ -41,3 +41,24 @@ fn a_partitioned_node_keeps_unhealthy_tasks() {
     let observed = Observed { confirmed_at: None, ..tested(running(), unhealthy()) };
     assert_eq!(plan_node(&orders, &observed, NOW).actions, [], "nobody would replace it");
 }
+
+#[test]
+fn a_slow_start_is_reported_once_and_only_a_later_failure_is_stopped() {
+    let starting = order(1, DesiredState::Running, TaskState::Starting);
+    let orders = assignment(vec![AssignedTask { allows_slow_start: true, ..starting }]);
+    let plan_after = |state, is_slow_start| {
+        let mut observed = tested(running(), unhealthy());
+        let reported = Reported { state, is_slow_start, at: NOW, is_acknowledged: true };
+        observed.tasks.values_mut().for_each(|task| task.reported = Some(reported));
+        plan_node(&orders, &observed, NOW)
+    };
+    let first = plan_after(TaskState::Starting, false);
+    assert_eq!(first.actions, []);
+    assert!(first.reports[0].status.is_slow_start());
+    assert!(first.reports[0].status.error.ends_with("connection refused"));
+    let second = plan_after(TaskState::Starting, true);
+    assert_eq!((second.actions.len(), second.reports.len()), (0, 0));
+    let later = plan_after(TaskState::Running, false);
+    assert_eq!(later.actions, [signal(StopReason::Unhealthy)]);
+    assert_eq!(later.reports, []);
+}

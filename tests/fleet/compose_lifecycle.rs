@@ -1,0 +1,106 @@
+//! Where `bramble stack` follows Compose instead of Swarm.
+
+use crate::project::Project;
+
+/// The database never passes its check until the test creates `/data/ready`.
+const SLOW: &str = "services:
+  db:
+    image: busybox
+    container_name: store
+    command: sh -c 'echo started | tee -a /data/starts; exec httpd -f -h /data'
+    volumes: [data:/data]
+    healthcheck: {test: ls /data/ready, interval: 500ms, retries: 2}
+  probe: {image: busybox, depends_on: [db]}
+  web: {image: busybox, depends_on: {db: {condition: service_healthy}}}
+volumes: {data: {}}";
+
+const MIGRATION: &str = "services:
+  migrate:
+    image: busybox
+    command: sh -c 'sleep 3; test ! -s /data/broken && echo $V >/data/schema'
+    restart: 'no'
+    volumes: [data:/data]
+  app:
+    image: busybox
+    command: sh -c 'echo $V:$$(cat /data/schema) >>/data/log; exec sleep 1d'
+    depends_on: {migrate: {condition: service_completed_successfully}}
+    volumes: [data:/data]
+    deploy: {update_config: {monitor: 100ms}}
+volumes: {data: {}}";
+
+#[test]
+fn a_task_that_was_never_healthy_keeps_running_and_is_reachable() {
+    let mut project = Project::new(2);
+    project.write("slow.yaml", SLOW);
+    project.run("bramble stack deploy --detach -c slow.yaml app");
+    project.await_output("bramble why store", "health check has never passed: ls: /data/ready");
+    project.await_output("bramble exec app_probe timeout 5 wget -qO- db/starts", "started\n");
+    project.await_output("bramble why app_web", "waits for app_db to be healthy");
+    for node in [1, 2] {
+        project.node = node;
+        project.lab.crash(node);
+        project.await_output("docker inspect -f {{.State.Health.Status}} store", "unhealthy");
+        project.await_output("bramble exec app_probe timeout 5 wget -qO- db/starts", "started\n");
+        for command in
+            ["docker logs store", "docker exec store cat /data/starts", "bramble logs store"]
+        {
+            project.await_output(command, "started");
+        }
+    }
+    project.run("bramble exec store touch /data/ready");
+    project.await_output("docker service ls --filter name=app_web", "1/1");
+    assert_eq!(project.run("bramble exec app_db cat /data/starts"), "started");
+}
+
+#[test]
+fn an_automatic_rollback_leaves_a_slow_migration_running() {
+    let project = Project::new(1);
+    project.write("old.yaml", "services: {db: {image: busybox}}");
+    project.write("slow.yaml", SLOW);
+    project.run("bramble stack deploy -c old.yaml app");
+    project.refused("bramble stack deploy --rollback -c slow.yaml app", "may still be migrating");
+    project.run("bramble exec store touch /data/ready");
+    project.await_output("bramble stack history app --format {{.Outcome}}", "succeeded\nsucceeded");
+    assert_eq!(project.run("bramble exec store cat /data/starts"), "started");
+}
+
+#[test]
+fn dockers_client_keeps_swarms_health_checks() {
+    let project = Project::new(1);
+    let check = "{test: 'false', interval: 200ms, retries: 1}";
+    project
+        .write("app.yaml", &format!("services: {{db: {{image: busybox, healthcheck: {check}}}}}"));
+    project.run("docker stack deploy -c app.yaml app");
+    project.await_output("docker service ps --no-trunc app_db", "unhealthy container");
+}
+
+#[test]
+fn updates_and_rollbacks_wait_for_their_migration() {
+    let project = Project::new(1);
+    project.write("app.yaml", MIGRATION);
+    project.run("V=1 bramble stack deploy -c app.yaml app");
+    project.run("V=2 bramble stack deploy -c app.yaml app");
+    project.run("bramble stack rollback app");
+    assert_eq!(project.run("bramble exec app_app cat /data/log"), "1:1\n2:2\n1:1");
+
+    project.run("echo yes >broken && bramble volume cp broken app_data:/");
+    project.refused("V=3 bramble stack deploy -c app.yaml app", "non-zero exit");
+    project.run(": >broken && bramble volume cp broken app_data:/");
+    project.run("V=3 bramble stack deploy -c app.yaml app");
+    assert_eq!(project.run("bramble exec app_app cat /data/log"), "1:1\n2:2\n1:1\n3:3");
+}
+
+#[test]
+fn a_plan_warns_of_a_service_that_no_node_can_run() {
+    let project = Project::new(1);
+    for (setting, is_warned) in [
+        ("devices: [/dev/video99]", true),
+        ("mem_reservation: 9000g", true),
+        ("deploy: {placement: {constraints: [node.hostname==absent]}}", true),
+        ("mem_reservation: 9m", false),
+    ] {
+        project.write("app.yaml", &format!("services: {{web: {{image: busybox, {setting}}}}}"));
+        let plan = project.run("bramble stack deploy --dry-run -c app.yaml app 2>&1");
+        assert_eq!(plan.contains("app_web: no node can run it"), is_warned, "{plan}");
+    }
+}
