@@ -48,9 +48,13 @@ fn every_example_passes_a_dry_run() {
         let example = example.to_str().unwrap();
         let output = lab.try_bramble(&["stack", "deploy", "--dry-run", "-c", example]);
         assert!(output.status.success(), "{example}: {}", both(&output));
-        // The lab is isolated, so it cannot look up images in their registries.
+        // The lab is isolated, so it cannot look up images in their registries. It has no Zigbee stick.
         for warning in String::from_utf8_lossy(&output.stderr).lines() {
-            let expected = ["cannot inspect the image", "cannot be reached"];
+            let expected = [
+                "cannot inspect the image",
+                "cannot be reached",
+                "device usb:10c4:ea60 is missing",
+            ];
             assert!(expected.iter().any(|text| warning.contains(text)), "{example}: {warning}");
         }
     }

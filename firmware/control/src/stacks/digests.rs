@@ -49,8 +49,9 @@ pub(super) async fn pin(
                 ));
             }
         }
-        if let Some(digest) = digest {
-            *image = format!("{image}@{digest}");
+        if let Some((digest, parsed)) = digest.zip(image.parse::<ImageName>().ok()) {
+            // A name with a digest gets no default tag, and another name would restart the tasks.
+            *image = format!("{}@{digest}", parsed.familiar());
             layout.images.insert(name.clone(), image.clone());
         }
     }

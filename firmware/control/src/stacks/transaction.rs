@@ -23,7 +23,7 @@ use crate::{
     leader, lookup, networks,
     peer::{Call, escape},
     random::random,
-    services::{data, request},
+    services::{data, edit, request},
 };
 
 /// How long a deployment waits for its pruned networks to be removed. The leader finishes that anyway.
@@ -180,8 +180,9 @@ impl<'a> Transaction<'a> {
 
     /// Proposes the deployment. Once it is in the log, it needs neither the client nor this leader.
     pub(super) async fn commit(self) -> Result<Accepted, ControlError> {
+        self.state.require(Feature::Stacks)?;
+        self.rerun_failed_jobs().await?;
         let Self { control, state, deployment, mut accepted, is_unchanged, rollback, .. } = self;
-        state.require(Feature::Stacks)?;
         if deployment.services.iter().any(|(_, spec)| spec.has_route_labels()) {
             crate::ingress::enable(control).await?;
         }
@@ -213,6 +214,20 @@ impl<'a> Transaction<'a> {
         let state = control.cluster.state();
         let revision = state.stacks().get(&name).and_then(|stack| stack.revisions.last());
         Ok(Accepted { revision: revision.map_or(0, |it| it.number), ..accepted })
+    }
+
+    /// The cause of a job's failure may have been corrected outside the stack's files. This precedes
+    /// the deployment, which would otherwise be judged by the earlier run.
+    async fn rerun_failed_jobs(&self) -> Result<(), ControlError> {
+        for (id, spec) in &self.deployment.services {
+            if let Some(job) = self.state.service(*id)
+                && job.spec == *spec
+                && is_failed_job(&self.state, job)
+            {
+                edit::restart(self.control, job).await?;
+            }
+        }
+        Ok(())
     }
 
     /// The state after the changes that are planned so far.
@@ -316,10 +331,7 @@ impl<'a> Transaction<'a> {
             request::translate(state, submitted.clone().into(), previous)?;
         spec.labels.insert(STACK_LABEL.to_owned(), self.deployment.name.clone());
         spec.registry_login = login.unwrap_or_else(|| request::stored_login(&spec, previous));
-        // A failed job runs again, because its cause may have been corrected outside the stack's files.
-        Arc::make_mut(&mut spec.task).force_update = existing.map_or(0, |service| {
-            service.spec.task.force_update.saturating_add(is_failed_job(state, service).into())
-        });
+        Arc::make_mut(&mut spec.task).force_update = previous.map_or(0, |it| it.task.force_update);
         if let Some(network) =
             spec.task.networks.iter().find(|it| lookup::network(state, &it.target).is_err())
         {
