@@ -16,6 +16,9 @@ const RAFT_BLOCKING_THREADS: usize = 8;
 const RAFT_NICE: i32 = -5;
 /// Short, so that an idle node keeps no idle threads.
 const BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(2);
+/// In an unoptimized build, a deployment through the dashboard needs all of the default 2 MiB. Only
+/// the pages that a thread touches take memory.
+const STACK_BYTES: usize = 8 << 20;
 
 /// Starts the runtime for everything but Raft.
 pub(crate) fn general() -> io::Result<Runtime> {
@@ -37,6 +40,7 @@ fn builder(workers: usize, blocking_threads: usize) -> Builder {
         .worker_threads(workers)
         .max_blocking_threads(blocking_threads)
         .thread_keep_alive(BLOCKING_KEEP_ALIVE)
+        .thread_stack_size(STACK_BYTES)
         .enable_all();
     builder
 }
