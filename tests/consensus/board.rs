@@ -21,7 +21,7 @@ use tokio::runtime::{Handle, Runtime};
 
 use crate::fabric::Fabric;
 
-/// Far longer than anything here should take.
+/// A timeout far longer than any operation here should take.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A node's id.
@@ -52,7 +52,7 @@ impl Drop for Board {
 }
 
 impl Boards {
-    /// This many, all started and none in a cluster.
+    /// Starts `count` nodes that are not in a cluster.
     pub fn started(count: usize) -> Self {
         let folder = TempDir::new().expect("a folder");
         let running = (0..count).map(|_| None).collect();
@@ -150,13 +150,13 @@ impl Boards {
         Ok(proposed?.pop().expect("one outcome for one command"))
     }
 
-    /// Creates a service through a node, and expects that to work.
+    /// Creates a service through a node, and panics on failure.
     pub fn create(&self, number: usize, service: usize) {
         let outcome = self.propose(number, creation(service)).expect("it is agreed");
         outcome.expect("it is applied");
     }
 
-    /// Makes these nodes the managers, on the leader.
+    /// Asks the leader to make these nodes the voters.
     pub fn change_voters(
         &self,
         leader: usize,
@@ -199,7 +199,7 @@ impl Boards {
         found.expect("just found")
     }
 
-    /// Waits until something holds on each of these nodes.
+    /// Waits until a condition is true on each of these nodes.
     pub fn await_all(
         &self,
         boards: impl IntoIterator<Item = usize>,
@@ -270,7 +270,7 @@ pub fn founding(number: usize) -> Command {
     Command::Found { cluster: Box::new(cluster), node: Box::new(founder) }
 }
 
-/// The creation of a service without tasks: a write that can be found again.
+/// A command that creates a service without tasks, as a write that tests can look up.
 pub fn creation(service: usize) -> Command {
     let mut task = TaskSpec::default();
     task.container.image.name = "whoami".to_owned();

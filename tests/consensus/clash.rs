@@ -92,10 +92,10 @@ fn clash(rounds: usize, mut strike: impl FnMut(&mut Boards, &Office, usize)) {
 }
 
 #[test]
-fn no_acknowledged_write_is_lost_by_kills() {
+fn no_acknowledged_write_is_lost_when_nodes_are_killed() {
     clash(8, |boards, office, round| {
         thread::sleep(Duration::from_millis(700));
-        // The leader and the others by turns.
+        // Rotate between the leader and the followers.
         let victim = boards.leader().map_or(round % 3, |leader| (leader + round) % 3);
         office.close(victim);
         boards.kill(victim);
@@ -106,7 +106,7 @@ fn no_acknowledged_write_is_lost_by_kills() {
 }
 
 #[test]
-fn no_acknowledged_write_is_lost_by_pulled_cables() {
+fn no_acknowledged_write_is_lost_when_links_fail() {
     clash(6, |boards, _, round| {
         thread::sleep(Duration::from_millis(700));
         let victim = boards.leader().map_or(round % 3, |leader| (leader + round / 2) % 3);
@@ -117,7 +117,7 @@ fn no_acknowledged_write_is_lost_by_pulled_cables() {
 }
 
 #[test]
-fn no_acknowledged_write_is_lost_when_all_boards_lose_power_at_once() {
+fn no_acknowledged_write_is_lost_when_all_nodes_lose_power_at_once() {
     clash(3, |boards, office, _| {
         thread::sleep(Duration::from_millis(800));
         for board in 0..3 {

@@ -17,13 +17,13 @@ use tokio::{
 
 use crate::versions::make_unknown;
 
-/// Bytes that a pipe holds.
+/// A pipe's capacity in bytes.
 const PIPE: usize = 64 * 1024;
 
 /// The delay of a slow link, longer than the consensus poll interval.
 const HELD_BACK: Duration = Duration::from_millis(120);
 
-/// The cables.
+/// The links between nodes.
 #[derive(Clone, Default)]
 pub struct Fabric {
     boards: Arc<Mutex<BTreeMap<NodeId, (Consensus, Handle)>>>,
@@ -34,12 +34,12 @@ pub struct Fabric {
 }
 
 impl Fabric {
-    /// Plugs a node in.
+    /// Connects a node to the network.
     pub fn plug(&self, consensus: Consensus, runtime: Handle) {
         self.boards.lock().unwrap().insert(consensus.node(), (consensus, runtime));
     }
 
-    /// Forgets a node that died; its connections break.
+    /// Removes a dead node, which breaks its connections.
     pub fn unplug(&self, node: NodeId) {
         self.boards.lock().unwrap().remove(&node);
     }
@@ -49,12 +49,12 @@ impl Fabric {
         self.cut.send_if_modified(|cut| cut.insert(node));
     }
 
-    /// Plugs the cable in again.
+    /// Restores a node's link.
     pub fn heal(&self, node: NodeId) {
         self.cut.send_if_modified(|cut| cut.remove(&node));
     }
 
-    /// Makes a node's cable slow.
+    /// Adds latency to a node's link.
     pub fn slow_down(&self, node: NodeId) {
         self.delay(node, HELD_BACK);
     }
@@ -64,12 +64,12 @@ impl Fabric {
         self.slow.lock().unwrap().insert(node, by);
     }
 
-    /// Lets nothing pass between two nodes.
+    /// Partitions two nodes from each other.
     pub fn part(&self, one: NodeId, other: NodeId) {
         self.parted.lock().unwrap().extend([[one, other], [other, one]]);
     }
 
-    /// Makes it as quick as the others.
+    /// Removes the added latency from a node's link.
     pub fn speed_up(&self, node: NodeId) {
         self.slow.lock().unwrap().remove(&node);
     }
@@ -83,7 +83,7 @@ impl Fabric {
         };
     }
 
-    /// How a node reaches the others.
+    /// A node's dialler for connections to its peers.
     pub fn dial(&self, from: NodeId) -> Dial {
         let fabric = self.clone();
         Arc::new(move |to| {
@@ -92,7 +92,7 @@ impl Fabric {
         })
     }
 
-    /// Whether a cable from here to there ends at one of `boards`.
+    /// Whether either end of a link is in `boards`.
     fn is_at(boards: &BTreeSet<NodeId>, from: NodeId, to: NodeId) -> bool {
         boards.contains(&from) || boards.contains(&to)
     }

@@ -1,11 +1,11 @@
-//! The leader is lost, by a kill or by its cable.
+//! Failover after the leader is killed or disconnected.
 
 use std::time::{Duration, Instant};
 
 use crate::board::{Boards, missing, node, wait_until};
 
 #[test]
-fn a_killed_leader_is_replaced_and_comes_back_as_a_follower() {
+fn a_killed_leader_is_replaced_and_rejoins_as_a_follower() {
     let mut boards = Boards::managing(3);
     for service in 0..20 {
         boards.create(service % 3, service);
@@ -28,7 +28,7 @@ fn a_killed_leader_is_replaced_and_comes_back_as_a_follower() {
 }
 
 #[test]
-fn a_leader_whose_cable_is_pulled_notices_and_is_replaced() {
+fn a_disconnected_leader_steps_down_and_is_replaced() {
     let boards = Boards::managing(3);
     let leader = boards.await_leader();
     boards.fabric.cut(node(leader));
@@ -44,7 +44,7 @@ fn a_leader_whose_cable_is_pulled_notices_and_is_replaced() {
     boards.await_all([leader], "it follows", |_, it| it.leader == Some(node(successor)));
     println!("the healed board followed after {:?}", began.elapsed());
     assert!(missing(&boards.await_agreement(0..3), [1]).is_empty());
-    // Through the node that came back.
+    // Write through the node that rejoined.
     boards.create(leader, 2);
 }
 
@@ -84,7 +84,7 @@ fn a_follower_that_was_cut_off_does_not_disturb_the_leader() {
 }
 
 #[test]
-fn three_boards_agree_on_what_any_of_them_is_told() {
+fn three_nodes_replicate_a_write_sent_to_any_of_them() {
     let boards = Boards::managing(3);
     let leader = boards.await_leader();
     for through in [leader, (leader + 1) % 3] {
@@ -99,7 +99,7 @@ fn three_boards_agree_on_what_any_of_them_is_told() {
 }
 
 #[test]
-fn a_leader_that_shuts_down_in_good_order_leaves_no_gap() {
+fn a_graceful_leader_shutdown_leaves_no_leadership_gap() {
     let mut boards = Boards::managing(3);
     let leader = boards.await_leader();
     boards.create(leader, 1);
@@ -119,7 +119,7 @@ fn a_leader_that_shuts_down_in_good_order_leaves_no_gap() {
 }
 
 #[test]
-fn boards_whose_answers_take_longer_than_a_heartbeat_keep_their_leader() {
+fn nodes_keep_their_leader_when_latency_exceeds_the_heartbeat_interval() {
     let boards = Boards::managing(3);
     (0..3).for_each(|board| boards.fabric.delay(node(board), Duration::from_millis(60)));
     wait_until("one leads for three seconds", || {
@@ -132,7 +132,7 @@ fn boards_whose_answers_take_longer_than_a_heartbeat_keep_their_leader() {
 }
 
 #[test]
-fn a_leader_that_reaches_one_of_four_does_not_keep_that_one_from_electing_another() {
+fn a_leader_that_reaches_one_of_four_followers_does_not_block_its_vote() {
     let mut boards = Boards::managing(5);
     let leader = boards.await_leader();
     let other = |number: usize| (leader + number) % 5;

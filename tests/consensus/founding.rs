@@ -7,7 +7,7 @@ use bramble_manager::consensus::{FoundError, LogError, StartError};
 use crate::board::{Boards, founding, missing, wait_until};
 
 #[test]
-fn a_founder_leads_agrees_and_finds_everything_again() {
+fn a_bootstrap_node_leads_commits_and_recovers_its_state() {
     let mut boards = Boards::started(1);
     assert!(boards.consensus(0).is_dormant());
     assert!(!boards.folder(0).exists(), "a dormant board has nothing on its disk");
@@ -28,7 +28,7 @@ fn a_founder_leads_agrees_and_finds_everything_again() {
 }
 
 #[test]
-fn a_cluster_is_founded_once() {
+fn a_cluster_is_bootstrapped_once() {
     let boards = Boards::started(1);
     boards.found(0);
     let again = futures_util::FutureExt::now_or_never(boards.consensus(0).found(vec![founding(0)]));
@@ -36,7 +36,7 @@ fn a_cluster_is_founded_once() {
 }
 
 #[test]
-fn entries_never_go_back_in_time() {
+fn entry_timestamps_are_monotonic() {
     let boards = Boards::started(1);
     boards.found(0);
     for service in 0..20 {
@@ -51,7 +51,7 @@ fn entries_never_go_back_in_time() {
 }
 
 #[test]
-fn a_board_that_leaves_forgets_everything() {
+fn a_node_that_leaves_erases_its_state() {
     let boards = Boards::started(1);
     boards.found(0);
     boards.create(0, 1);
@@ -65,7 +65,7 @@ fn a_board_that_leaves_forgets_everything() {
 }
 
 #[test]
-fn damage_before_the_tail_stops_the_node_and_a_torn_tail_does_not() {
+fn corruption_before_the_tail_stops_the_node_and_a_torn_tail_does_not() {
     let mut boards = Boards::started(1);
     boards.found(0);
     for service in 0..10 {
@@ -87,6 +87,6 @@ fn damage_before_the_tail_stops_the_node_and_a_torn_tail_does_not() {
     std::fs::write(&path, &torn).expect("written");
     boards.start(0);
     wait_until("it leads again", || boards.leadership(0).is_leader_here);
-    // The last frame was only the note of what is committed, or the last creation.
+    // The last frame held only the commit marker or the last service creation.
     assert!(missing(&boards.state(0), 0..10).iter().all(|service| *service == 9));
 }

@@ -1,4 +1,4 @@
-//! A cluster in which nothing happens.
+//! An idle cluster.
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +9,7 @@ use std::{
 
 use crate::board::Boards;
 
-/// Every file below a directory, with its bytes and the time of its last write.
+/// Every file below a directory, with its contents and modification time.
 fn files(folder: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(folder).expect("a folder") {

@@ -1,5 +1,5 @@
-//! The consensus of several nodes in one process: their connections are pipes that can be cut, each
-//! node has a runtime of its own that can be killed, and the disks are real.
+//! Runs Raft on several nodes in one process. Connections are pipes that can be cut, each node has
+//! its own runtime that can be killed, and the disks are real.
 
 mod board;
 mod clash;

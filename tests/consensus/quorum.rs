@@ -16,7 +16,7 @@ fn assert_no_quorum(boards: &Boards, through: usize, service: usize) {
 }
 
 #[test]
-fn a_leader_left_alone_refuses_at_once_and_still_says_what_it_knows() {
+fn a_leader_without_a_quorum_rejects_writes_immediately_and_still_serves_reads() {
     let mut boards = Boards::managing(3);
     let leader = boards.await_leader();
     boards.create(leader, 1);
@@ -42,7 +42,7 @@ fn a_leader_left_alone_refuses_at_once_and_still_says_what_it_knows() {
 }
 
 #[test]
-fn a_follower_left_alone_refuses_at_once() {
+fn a_follower_without_a_quorum_rejects_writes_immediately() {
     let mut boards = Boards::managing(3);
     let leader = boards.await_leader();
     boards.create(leader, 1);
@@ -60,7 +60,7 @@ fn a_follower_left_alone_refuses_at_once() {
 }
 
 #[test]
-fn a_write_that_the_quorum_is_lost_under_fails() {
+fn an_in_flight_write_fails_when_the_quorum_is_lost() {
     let boards = Boards::managing(3);
     let leader = boards.await_leader();
     for other in (0..3).filter(|it| *it != leader) {
@@ -82,7 +82,7 @@ fn a_write_that_the_quorum_is_lost_under_fails() {
 }
 
 #[test]
-fn a_board_that_restarts_without_a_quorum_knows_what_it_knew() {
+fn a_node_that_restarts_without_a_quorum_keeps_its_state() {
     let mut boards = Boards::managing(3);
     let leader = boards.await_leader();
     for service in 0..10 {
@@ -102,7 +102,7 @@ fn a_board_that_restarts_without_a_quorum_knows_what_it_knew() {
 }
 
 #[test]
-fn a_manager_whose_others_are_lost_goes_on_alone_and_takes_back_who_returns() {
+fn a_surviving_manager_forces_a_new_cluster_and_readmits_returning_nodes() {
     let mut boards = Boards::managing(3);
     let leader = boards.await_leader();
     boards.create(leader, 1);
@@ -126,7 +126,7 @@ fn a_manager_whose_others_are_lost_goes_on_alone_and_takes_back_who_returns() {
 }
 
 #[test]
-fn a_worker_proposes_through_whichever_manager_answers() {
+fn a_worker_proposes_through_any_reachable_manager() {
     let mut boards = Boards::started(4);
     boards.found(0);
     boards.change_voters(0, 0..3).expect("the voters changed");

@@ -10,7 +10,7 @@ fn rotation(number: u16) -> Command {
     Command::RotateJoinSecrets { secrets: JoinSecrets { worker, manager: [1; 16] } }
 }
 
-/// Enough entries for a snapshot and a purge, many at a time.
+/// Concurrently writes enough entries to trigger a snapshot and a purge.
 pub(crate) fn write_much(boards: &Boards, through: usize) {
     for batch in 0..60_u16 {
         let consensus = boards.consensus(through);
@@ -27,7 +27,7 @@ pub(crate) fn write_much(boards: &Boards, through: usize) {
 }
 
 #[test]
-fn a_newcomer_gets_the_snapshot_and_the_rest_of_the_log() {
+fn a_new_member_gets_the_snapshot_and_the_rest_of_the_log() {
     let mut boards = Boards::started(2);
     boards.found(0);
     for service in 0..300 {
@@ -51,7 +51,7 @@ fn a_newcomer_gets_the_snapshot_and_the_rest_of_the_log() {
     assert!(missing(&boards.await_agreement(0..2), 0..302).is_empty());
 }
 
-/// moby/moby#52441: managers that joined a large cluster got a damaged state.
+/// moby/moby#52441: managers that joined a large cluster received corrupt state.
 #[test]
 fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
     let boards = Boards::started(2);
@@ -78,7 +78,7 @@ fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
 }
 
 #[test]
-fn a_damaged_snapshot_stops_the_node() {
+fn a_corrupt_snapshot_stops_the_node() {
     let mut boards = Boards::started(1);
     boards.found(0);
     write_much(&boards, 0);
@@ -93,7 +93,7 @@ fn a_damaged_snapshot_stops_the_node() {
 }
 
 #[test]
-fn a_log_whose_snapshot_is_gone_is_damage_and_no_passing_fault() {
+fn a_missing_snapshot_is_corruption_rather_than_a_transient_error() {
     let mut boards = Boards::started(1);
     boards.found(0);
     write_much(&boards, 0);

@@ -1,5 +1,5 @@
-//! Disks: a full one, and what a commit costs. Needs root: the node's directory is a file system of
-//! its own.
+//! Full disks, and the bytes written per commit. Needs root to mount a file system on the node's
+//! directory.
 
 use std::{
     fs,
@@ -12,11 +12,11 @@ use bramble_manager::consensus::ProposeError;
 
 use crate::board::{Boards, creation, missing, node, service_id, wait_until};
 
-/// A file system, mounted while this lives.
+/// A file system that is unmounted on drop.
 struct Disk(PathBuf);
 
 impl Disk {
-    /// A small one in memory.
+    /// A small tmpfs.
     fn small(folder: &Path) -> Self {
         Self::mount(folder, &["-t", "tmpfs", "-o", "size=24m", "tmpfs"])
     }
@@ -65,7 +65,7 @@ fn fill(folder: &Path) -> PathBuf {
 }
 
 #[test]
-fn a_full_disk_is_refused_in_clear_words_and_goes_on_when_there_is_room() {
+fn a_full_disk_rejects_writes_with_a_clear_error_until_space_is_freed() {
     let mut boards = Boards::started(1);
     let folder = boards.folder(0);
     let _disk = Disk::small(&folder);
@@ -92,7 +92,7 @@ fn a_full_disk_is_refused_in_clear_words_and_goes_on_when_there_is_room() {
 }
 
 #[test]
-fn a_leader_with_a_full_disk_hands_over_and_whoever_asks_it_does_not_notice() {
+fn a_leader_with_a_full_disk_transfers_leadership_transparently() {
     let mut boards = Boards::started(3);
     let folder = boards.folder(0);
     let _disk = Disk::small(&folder);
@@ -111,7 +111,7 @@ fn a_leader_with_a_full_disk_hands_over_and_whoever_asks_it_does_not_notice() {
 }
 
 #[test]
-fn with_every_disk_full_removals_and_fail_over_go_on() {
+fn removals_and_failover_work_with_every_disk_full() {
     let mut boards = Boards::started(3);
     let _disks: Vec<Disk> = (0..3).map(|number| Disk::small(&boards.folder(number))).collect();
     boards.found(0);
@@ -141,7 +141,7 @@ fn with_every_disk_full_removals_and_fail_over_go_on() {
 }
 
 #[test]
-fn a_log_goes_on_in_its_reserve_and_gets_a_new_one_when_there_is_room() {
+fn a_log_uses_its_reserve_and_reallocates_it_when_space_is_freed() {
     let mut boards = Boards::started(1);
     let folder = boards.folder(0);
     let _disk = Disk::small(&folder);

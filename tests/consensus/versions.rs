@@ -1,6 +1,6 @@
 //! Nodes of different releases in one cluster.
 //!
-//! A node of an earlier release is simulated by the smaller vocabulary that it reports. A command of a
+//! A node of an earlier release is simulated by the reduced capabilities that it reports. A command of a
 //! later release is simulated by changing the variant number of an encoded command. The encoding of
 //! new fields is tested in `cluster`, and real releases in `tests/fleet/releases`.
 
@@ -29,7 +29,7 @@ pub fn make_unknown(bytes: &mut [u8], command: &Command) -> bool {
     start.inspect(|start| bytes[*start] = UNKNOWN_VARIANT).is_some()
 }
 
-/// The vocabulary of a release without the type `ServiceSpec`.
+/// The schema capabilities of a release without the type `ServiceSpec`.
 fn vocabulary_without_services() -> Vocabulary {
     let mut types: BTreeMap<u32, u16> = decode(&encode(Vocabulary::own())).expect("a map");
     let fnv_1a = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
@@ -63,7 +63,7 @@ fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-/// Applies [`make_unknown`] to the frames of a log segment, and keeps them sealed and checksummed.
+/// Applies [`make_unknown`] to a log segment's frames, keeping them encrypted and checksummed.
 fn make_unknown_in_log(path: &Path, key: &DiskKey, command: &Command) {
     let name = path.file_stem().and_then(|name| name.to_str()).expect("a file name");
     let segment = u64::from_str_radix(name, 16).expect("a segment number");

@@ -10,7 +10,7 @@ use bramble_manager::consensus::{ELECTION, VotersError};
 use crate::board::{Boards, creation, missing, node, wait_until};
 
 #[test]
-fn a_dismissed_manager_forgets_its_log_and_may_come_back() {
+fn a_removed_voter_erases_its_log_and_can_rejoin() {
     let boards = Boards::managing(3);
     let leader = boards.await_leader();
     boards.create(leader, 1);
@@ -49,7 +49,7 @@ fn interrupt_taking_in(boards: &Boards) {
 /// Regression: their votes counted while they had only a log prefix in which they were not
 /// managers. They discarded it when the leader became unreachable, losing quorum permanently.
 #[test]
-fn new_managers_keep_their_log_though_the_founder_falls_silent_while_it_takes_them_in() {
+fn new_voters_keep_their_log_if_the_bootstrap_node_becomes_unreachable_while_adding_them() {
     let boards = Boards::started(3);
     boards.found(0);
     for service in 0..20 {
@@ -68,7 +68,7 @@ fn new_managers_keep_their_log_though_the_founder_falls_silent_while_it_takes_th
 /// Joint consensus needs both voter sets, and the old set is the bootstrap node alone. Regression:
 /// a brief loss of leadership left the cluster in that state permanently.
 #[test]
-fn three_managers_outlive_their_founder_though_it_was_interrupted_while_it_took_them_in() {
+fn three_managers_survive_losing_the_bootstrap_node_after_an_interrupted_voter_change() {
     let boards = Boards::started(3);
     boards.found(0);
     interrupt_taking_in(&boards);
@@ -85,7 +85,7 @@ fn three_managers_outlive_their_founder_though_it_was_interrupted_while_it_took_
 /// The log prefix lists it as the only voter. Regression: it became leader immediately and deposed
 /// the real one, repeatedly for a minute.
 #[test]
-fn a_founder_that_is_taken_in_again_does_not_lead_by_the_beginning_of_its_log() {
+fn a_readmitted_bootstrap_node_does_not_become_leader_from_its_log_prefix() {
     const ITEMS: usize = 50;
     let mut boards = Boards::started(3);
     boards.found(0);
@@ -120,7 +120,7 @@ fn a_founder_that_is_taken_in_again_does_not_lead_by_the_beginning_of_its_log() 
     assert!(missing(&boards.await_agreement(0..3), 0..ITEMS).is_empty());
     assert_eq!(boards.leadership(leader).term, term, "nobody else led");
 
-    // From now on it may lead as any other.
+    // The node is now eligible for election like any other.
     boards.kill(3 - leader);
     boards.change_voters(leader, [0, leader]).expect("the voters changed");
     boards.change_voters(leader, [0]).expect("the voters changed");
@@ -131,7 +131,7 @@ fn a_founder_that_is_taken_in_again_does_not_lead_by_the_beginning_of_its_log() 
 }
 
 #[test]
-fn a_board_that_takes_over_alone_leads_and_leads_again_after_a_restart() {
+fn a_new_sole_voter_is_the_leader_before_and_after_a_restart() {
     let mut boards = Boards::started(2);
     boards.found(0);
     boards.create(0, 1);
@@ -145,7 +145,7 @@ fn a_board_that_takes_over_alone_leads_and_leads_again_after_a_restart() {
 }
 
 #[test]
-fn a_leader_that_is_dismissed_hands_over_first() {
+fn a_leader_transfers_leadership_before_its_removal() {
     let boards = Boards::managing(3);
     let leader = boards.await_leader();
     let others: Vec<usize> = (0..3).filter(|it| *it != leader).collect();
@@ -159,7 +159,7 @@ fn a_leader_that_is_dismissed_hands_over_first() {
 }
 
 #[test]
-fn a_manager_dismissed_while_it_was_away_learns_it_when_it_comes_back() {
+fn a_voter_removed_while_offline_detects_its_removal_on_return() {
     let mut boards = Boards::managing(3);
     let leader = boards.await_leader();
     let away = (leader + 1) % 3;
@@ -176,7 +176,7 @@ fn a_manager_dismissed_while_it_was_away_learns_it_when_it_comes_back() {
 
 /// It starts no elections, which is how other voters learn of their removal.
 #[test]
-fn a_manager_dismissed_while_its_log_was_being_filled_learns_it_too() {
+fn a_voter_removed_while_catching_up_detects_its_removal() {
     let mut boards = Boards::managing(3);
     let leader = boards.await_leader();
     let away = (leader + 1) % 3;
@@ -189,7 +189,7 @@ fn a_manager_dismissed_while_its_log_was_being_filled_learns_it_too() {
 }
 
 #[test]
-fn a_dead_manager_is_replaced_by_another_board() {
+fn a_dead_manager_is_replaced_by_another_node() {
     let mut boards = Boards::started(4);
     boards.found(0);
     boards.change_voters(0, 0..3).expect("the voters changed");
@@ -205,7 +205,7 @@ fn a_dead_manager_is_replaced_by_another_board() {
 }
 
 #[test]
-fn a_voter_that_cannot_be_reached_is_not_made_one() {
+fn an_unreachable_node_does_not_become_a_voter() {
     let boards = Boards::started(2);
     boards.found(0);
     boards.fabric.cut(node(1));
@@ -222,7 +222,7 @@ fn a_voter_that_cannot_be_reached_is_not_made_one() {
 
 /// Regression: it kept receiving the log, including secrets, until the next membership change.
 #[test]
-fn a_board_that_is_not_made_a_manager_after_all_forgets_the_log() {
+fn a_node_erases_its_log_after_an_aborted_promotion() {
     let boards = Boards::started(3);
     boards.found(0);
     boards.fabric.cut(node(2));
@@ -235,7 +235,7 @@ fn a_board_that_is_not_made_a_manager_after_all_forgets_the_log() {
 }
 
 #[test]
-fn a_manager_that_lost_its_log_is_taken_in_again() {
+fn a_manager_that_lost_its_log_is_readmitted() {
     let mut boards = Boards::managing(3);
     let leader = boards.await_leader();
     for service in 0..10 {
