@@ -17,8 +17,7 @@ const PROGRAMS: &[&str] = &[
     "sh", "sleep", "sort", "stat", "sync", "tail", "test", "touch", "tr", "true", "uname", "wc",
 ];
 
-/// Writes the image for machines of a model, as an archive to be loaded, with further programs in
-/// its root directory.
+/// Writes a loadable image archive for `model`, with extra programs in its root directory.
 pub fn write_image(model: Model, programs: &[&Path], archive: &Path) {
     let architecture = model.architecture();
     let platform = Platform { os: "linux".to_owned(), architecture: architecture.to_owned() };

@@ -11,7 +11,7 @@ use crate::command::{both, run, try_run};
 const SECTOR: u64 = 512;
 /// The partition alignment.
 const MIB: u64 = 1 << 20;
-/// Where the four entries of the partition table begin, and how long one is.
+/// The offset of the four-entry partition table, and the length of an entry.
 const TABLE: u64 = 446;
 const ENTRY: u64 = 16;
 /// The partition with `bramble.toml`.
@@ -19,7 +19,7 @@ pub const SETTINGS: u8 = 1;
 /// The persistent data partition.
 pub const DATA: u8 = 4;
 
-/// A card in a file.
+/// An SD card backed by a file.
 #[derive(Debug, Clone)]
 pub struct Card {
     path: PathBuf,
@@ -33,7 +33,7 @@ pub struct Extent {
 }
 
 impl Card {
-    /// A copy of `image` at `path`, as long as a card of `size` bytes or as the image itself.
+    /// Copies `image` to `path`, and extends the copy to `size` bytes if given.
     pub fn copy(image: &Path, path: &Path, size: Option<u64>) -> Self {
         run("cp", &["--sparse=always", "--reflink=auto", text(image), text(path)]);
         let file = File::options().write(true).open(path).expect("the copy can be written");
@@ -62,7 +62,7 @@ impl Card {
         extent
     }
 
-    /// A file of a FAT partition.
+    /// Reads a file from a FAT partition.
     pub fn read_file(&self, partition: u8, name: &str) -> Option<Vec<u8>> {
         let output = try_run("mtype", &["-i", &self.fat(partition), &format!("::{name}")]);
         output.status.success().then_some(output.stdout)
@@ -73,7 +73,7 @@ impl Card {
         run("mcopy", &["-n", "-o", "-i", &self.fat(partition), &format!("::{name}"), text(path)]);
     }
 
-    /// Writes a file of a FAT partition, as a person does at a computer.
+    /// Writes a file to a FAT partition, as a user would with a card reader.
     pub fn write_file(&self, partition: u8, name: &str, contents: &[u8]) {
         let source = self.path.with_extension("file");
         fs::write(&source, contents).expect("a file");
@@ -92,7 +92,7 @@ impl Card {
         self.write_bytes(self.extent(partition).start + offset, &noise);
     }
 
-    /// Takes a partition out of the table.
+    /// Removes a partition from the table.
     pub fn remove_partition(&self, partition: u8) {
         self.write_bytes(TABLE + ENTRY * u64::from(partition - 1), &[0; ENTRY as usize]);
     }
@@ -191,7 +191,7 @@ impl Card {
         run("dd", &[&[&*from, &*to, "bs=1M", "status=none"], part].concat());
     }
 
-    /// Bytes of the card.
+    /// Reads raw bytes from the card.
     pub fn read_bytes(&self, offset: u64, length: u64) -> Vec<u8> {
         let mut file = File::open(&self.path).expect("the card is there");
         file.seek(SeekFrom::Start(offset)).expect("the card is long enough");

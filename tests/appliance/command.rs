@@ -24,7 +24,7 @@ pub fn given(name: &str) -> PathBuf {
     path
 }
 
-/// Runs a program to its end; the test fails if it does.
+/// Runs a program to completion, and panics if it fails.
 pub fn run(program: &str, arguments: &[&str]) -> String {
     let output = try_run(program, arguments);
     assert!(output.status.success(), "{program} {arguments:?}: {}", both(&output));
@@ -39,8 +39,8 @@ pub fn try_run(program: &str, arguments: &[&str]) -> Output {
     })
 }
 
-/// A program in a network namespace that dies by `signal` with the thread that started it, so that
-/// a test which is killed leaves nothing behind.
+/// A command in a network namespace. It receives `signal` when its parent thread exits, so that a
+/// killed test leaks no processes.
 pub fn in_namespace(namespace: &str, signal: &str, program: &str) -> Command {
     let mut command = Command::new("nsenter");
     command.arg(format!("--net=/run/netns/{namespace}")).args([
@@ -52,7 +52,7 @@ pub fn in_namespace(namespace: &str, signal: &str, program: &str) -> Command {
     command
 }
 
-/// Everything that a program printed.
+/// A program's standard output and standard error.
 pub fn both(output: &Output) -> String {
     format!(
         "{}{}",
@@ -61,10 +61,10 @@ pub fn both(output: &Output) -> String {
     )
 }
 
-/// Sends a signal to a process that this test started; one that has ended is no error.
+/// Signals a process that this test started, unless it has already exited.
 pub fn signal(process: u32, signal: Signal) {
     let process = i32::try_from(process).ok().and_then(Pid::from_raw);
-    // It fails only if the process has ended, which is what the caller is after.
+    // This fails only if the process has already exited, which is the caller's goal.
     let _ = kill_process(process.expect("a process id"), signal);
 }
 

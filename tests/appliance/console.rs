@@ -9,10 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How many lines are shown of a machine whose test failed.
+/// The number of console lines shown when a test fails.
 const TAIL_LINES: usize = 60;
 
-/// The console of one run of a machine. Lines that are still being printed count.
+/// The console output of one run of a machine, including an incomplete last line.
 #[derive(Clone)]
 pub struct Console {
     name: String,
@@ -20,7 +20,7 @@ pub struct Console {
     shared: Arc<(Mutex<Printed>, Condvar)>,
 }
 
-/// A line, and when it began, counted from the moment the machine got power.
+/// A line and its start time, relative to power-on.
 #[derive(Debug, Clone)]
 pub struct Line {
     pub at: Duration,
@@ -35,7 +35,7 @@ struct Printed {
 }
 
 impl Console {
-    /// Reads what `output` gives, and appends it to the file at `copy` with the time of each line.
+    /// Reads `output` and appends timestamped lines to the file at `copy`.
     pub fn read(name: &str, output: impl Read + Send + 'static, copy: &Path) -> Self {
         let console =
             Self { name: name.to_owned(), power_on: Instant::now(), shared: Arc::default() };
@@ -55,13 +55,12 @@ impl Console {
         console
     }
 
-    /// Waits for a line that holds `text`; the test fails if it does not come within `patience` from
-    /// now, or if the machine ends before.
+    /// Waits for a line that contains `text`. Panics on timeout or if the machine stops first.
     pub fn wait_for(&self, text: &str, patience: Duration) -> Line {
         self.wait_after(0, text, patience)
     }
 
-    /// As [`Self::wait_for`], but for lines after the first `mark`, a former [`Self::mark`].
+    /// As [`Self::wait_for`], but skips the lines before `mark`, a result of [`Self::mark`].
     pub fn wait_after(&self, mark: usize, text: &str, patience: Duration) -> Line {
         let deadline = Instant::now() + patience;
         let (_, changed) = &*self.shared;
@@ -82,17 +81,17 @@ impl Console {
         }
     }
 
-    /// How many lines there are, for [`Self::wait_after`].
+    /// The current line count, for [`Self::wait_after`].
     pub fn mark(&self) -> usize {
         self.printed().lines.len()
     }
 
-    /// Whether a line holds `text`.
+    /// Whether a line contains `text`.
     pub fn says(&self, text: &str) -> bool {
         self.printed().lines.iter().any(|line| line.text.contains(text))
     }
 
-    /// All lines that hold `text`.
+    /// All lines that contain `text`.
     pub fn lines_with(&self, text: &str) -> Vec<String> {
         let printed = self.printed();
         let lines = printed.lines.iter().filter(|line| line.text.contains(text));
@@ -104,7 +103,7 @@ impl Console {
         self.lines_with("problem:")
     }
 
-    /// The number that follows `before` on the first line that holds it, once that line is whole.
+    /// The number after the first occurrence of `before`. Waits for that line to be complete.
     pub fn number(&self, before: &str) -> Option<f64> {
         let is_coming = |it: &mut Printed| {
             it.is_line_open && it.lines.last().is_some_and(|line| line.text.contains(before))
@@ -151,12 +150,12 @@ impl Console {
         self.shared.1.notify_all();
     }
 
-    /// Copies the whole lines after the first `from` and returns how many there are.
+    /// Copies the complete lines from index `from`, and returns the total number of complete lines.
     fn copy(&self, copy: &mut File, from: usize) -> usize {
         let printed = self.printed();
         let whole = printed.lines.len() - usize::from(printed.is_line_open);
         for line in printed.lines.iter().take(whole).skip(from) {
-            // A copy for people: the test itself does not need it.
+            // The copy is only for debugging.
             let _ = writeln!(copy, "{:8.3} {}", line.at.as_secs_f64(), line.text);
         }
         whole
@@ -172,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_in_pieces_are_put_together_and_numbers_found() {
+    fn partial_lines_are_joined_and_numbers_are_parsed() {
         let folder = tempfile::tempdir().expect("a folder");
         let (reader, mut writer) = std::io::pipe().expect("a pipe");
         let console = Console::read("board", reader, &folder.path().join("console"));

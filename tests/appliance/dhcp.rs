@@ -1,4 +1,4 @@
-//! The DHCP server of a segment: busybox's, as many a home router has.
+//! A segment's DHCP server: BusyBox's, as on many home routers.
 
 use std::{fs, path::Path, process::Child, process::Stdio};
 
@@ -14,12 +14,12 @@ pub fn mac(number: u8) -> String {
     format!("52:54:00:b4:a4:{number:02x}")
 }
 
-/// How many machines have an address of their own; others get what is free.
+/// The number of machines with a static lease. Others get an address from the pool.
 const KNOWN_MACHINES: u8 = 9;
 /// Short, so that a test of two minutes sees a renewal.
 const LEASE_SECONDS: u32 = 60;
 
-/// A DHCP server that runs.
+/// A running DHCP server.
 pub struct Dhcp {
     server: Child,
 }
@@ -60,7 +60,7 @@ impl Dhcp {
 
 impl Drop for Dhcp {
     fn drop(&mut self) {
-        // Both fail only if it has ended already.
+        // Both calls fail only if the process has already exited.
         let _ = self.server.kill();
         let _ = self.server.wait();
     }

@@ -1,4 +1,4 @@
-//! Random moments.
+//! Random timing for injected faults.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ pub fn fresh_seed() -> u64 {
     u64::from_str_radix(&random_hex(8), 16).expect("hexadecimal digits") | 1
 }
 
-/// Random moments that a seed replays.
+/// A seeded generator, so that fault timing is reproducible.
 pub struct Dice(pub u64);
 
 impl Dice {
     pub fn below(&mut self, bound: u64) -> u64 {
-        // Xorshift: its quality is no matter here.
+        // Xorshift: statistical quality does not matter here.
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;

@@ -14,7 +14,7 @@ use crate::{
     segment::Segment,
 };
 
-/// Its address, and the only user of its Windows share.
+/// The NAS's address, and the only user of its SMB share.
 pub const ADDRESS: &str = "10.77.0.8";
 pub const USER: &str = "root";
 pub const PASSWORD: &str = "open-sesame";

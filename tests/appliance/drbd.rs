@@ -127,7 +127,7 @@ fn a_volume_grows_and_a_lost_copy_is_rebuilt_on_x86() {
     assert!(first.run("replica grow=160 status").contains(IN_SYNC));
     first.run("fallocate -l 120M /volume/large && sync");
 
-    // Even an orderly departure of the secondary needs the cluster's consent.
+    // Even a graceful disconnect of the secondary needs the cluster's approval.
     second.run("replica remove blank=160 attach");
     first.wait_for(FROZEN);
     assert!(second.try_run("replica promote").unwrap_err().contains("not up to date"));

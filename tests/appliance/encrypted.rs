@@ -10,7 +10,7 @@ use crate::{
 
 const WORDS: &str = "nobody in between reads this";
 
-/// Runs a line of shell on the encrypted network, on one node.
+/// Runs a shell command on the encrypted network, on one node.
 fn serve(observer: &Observer, name: &str, node: &Node, line: &str) {
     let place = format!("node.id=={}", node.id);
     let create = ["service", "create", "--detach", "--quiet", "--network", "secret"];
@@ -27,7 +27,7 @@ fn received(observer: &Observer, node: &Node) -> u64 {
 }
 
 #[test]
-fn an_encrypted_network_joins_boards_by_wireguard_also_after_one_has_a_new_key() {
+fn an_encrypted_network_connects_nodes_over_wireguard_across_a_key_change() {
     let segment = Segment::new();
     let mut boards = boot_together(&segment, 2);
     let observer = Observer::join(&segment, 2);

@@ -9,7 +9,7 @@ const PACE: Duration = Duration::from_millis(500);
 /// The marker at the end of a command's output.
 const END: &str = "end of the facts";
 
-/// Runs a shell line in a container on `node`, with further options, and returns what it prints.
+/// Runs a shell command in a container on `node` with extra options, and returns its output.
 pub fn ask_with(observer: &Observer, node: &Node, options: &[&str], line: &str) -> String {
     const NAME: &str = "facts";
     let place = format!("node.id=={}", node.id);
@@ -26,12 +26,12 @@ pub fn ask_with(observer: &Observer, node: &Node, options: &[&str], line: &str) 
     printed.replace(END, "").trim().to_owned()
 }
 
-/// As [`ask_with`], without further options.
+/// As [`ask_with`], without extra options.
 pub fn ask(observer: &Observer, node: &Node, line: &str) -> String {
     ask_with(observer, node, &[], line)
 }
 
-/// The memory that a machine uses, in bytes: all but what is free or could be at once.
+/// A machine's memory usage in bytes, excluding reclaimable memory.
 pub fn used_memory(meminfo: &str) -> Option<u64> {
     let kibibytes = |name: &str| {
         let line = meminfo.lines().find(|line| line.starts_with(name))?;
@@ -40,13 +40,13 @@ pub fn used_memory(meminfo: &str) -> Option<u64> {
     Some((kibibytes("MemTotal:")? - kibibytes("MemAvailable:")?) * 1024)
 }
 
-/// The size of the file system below a container's root, in bytes, by `df -Pk /`.
+/// The size of a container's root file system in bytes, from `df -Pk /`.
 pub fn data_size(df: &str) -> Option<u64> {
     let line = df.lines().find(|line| line.starts_with("overlay "))?;
     Some(line.split_whitespace().nth(1)?.parse::<u64>().ok()? * 1024)
 }
 
-/// How many bytes were written to each disk and partition so far, by `/proc/diskstats`.
+/// The bytes written to a disk or partition, from `/proc/diskstats`.
 pub fn written(diskstats: &str, device: &str) -> Option<u64> {
     let line = diskstats.lines().find(|line| line.split_whitespace().nth(2) == Some(device))?;
     let sectors: u64 = line.split_whitespace().nth(9)?.parse().ok()?;
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernel_is_understood() {
+    fn kernel_statistics_are_parsed() {
         let memory = "MemTotal:  500000 kB\nMemFree: 300000 kB\nMemAvailable:  430000 kB\n";
         assert_eq!(used_memory(memory), Some(70_000 * 1024));
         let disks = " 254 0 vda 10 0 80 5 7 0 56 3 0 8 8 0 0 0 0 0 0\n";

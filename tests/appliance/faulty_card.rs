@@ -43,7 +43,7 @@ pub enum Disk {
     Hung,
 }
 
-/// A card while it has power. Drop it after QEMU has ended.
+/// A powered card. Drop it after QEMU has exited.
 pub struct FaultyCard {
     socket: PathBuf,
     disk: Arc<Mutex<Disk>>,

@@ -13,7 +13,7 @@ use crate::{
 };
 
 #[test]
-fn any_computer_of_the_home_finds_the_cluster_gets_in_and_uses_it() {
+fn a_lan_client_discovers_the_cluster_signs_in_and_uses_it() {
     let segment = Segment::new();
     let mut boards: Vec<Machine> =
         (1..=3).map(|number| Machine::parallel(&segment, number)).collect();
@@ -40,7 +40,7 @@ fn any_computer_of_the_home_finds_the_cluster_gets_in_and_uses_it() {
     let image = computer.folder.join("busybox.tar");
     busybox::write_image(Model::Virt, &[], &image);
     let image = image.to_str().expect("a path");
-    // Emulated nodes may change their leader in the middle of it.
+    // Emulated nodes may change leader during the request.
     computer
         .wait("the image is loaded", || docker(&["load", "--quiet", "-i", image]).status.success());
     let script = "mkdir -p /tmp/cgi-bin; printf '#!/bin/sh\\necho; hostname; echo $REMOTE_ADDR\\n' \

@@ -26,11 +26,11 @@ use crate::{
 
 /// The soak test, `tests/run power-cuts`, uses 100.
 const CUTS: u32 = 1;
-/// Cuts come within this time: an emulated board has such an image after about three seconds.
+/// The time window for power cuts. An emulated board receives the image in about three seconds.
 const BUSY: Duration = Duration::from_secs(4);
-/// Bytes of an image that cannot be compressed.
+/// The size of an image's incompressible content.
 const BYTES: u64 = 8 << 20;
-/// Where the segment's own registry is.
+/// The address of the segment's registry.
 const REGISTRY: &str = "10.77.0.1:5000";
 const PATIENCE: Duration = Duration::from_secs(200);
 
@@ -49,7 +49,7 @@ struct User {
 }
 
 #[test]
-fn every_image_is_whole_after_the_plug_was_pulled_while_one_came() {
+fn every_image_is_intact_after_a_power_cut_during_a_transfer() {
     let cuts = figures::length("BRAMBLE_IMAGE_CUTS", CUTS);
     let seed = figures::length("BRAMBLE_IMAGE_CUTS_SEED", fresh_seed());
     println!("{cuts} cuts, BRAMBLE_IMAGE_CUTS_SEED={seed}");
@@ -234,7 +234,7 @@ impl Registry {
 
 impl Drop for Registry {
     fn drop(&mut self) {
-        // Both fail only if it has ended.
+        // Both calls fail only if the process has already exited.
         let _ = self.server.kill();
         let _ = self.server.wait();
     }

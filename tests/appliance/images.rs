@@ -1,5 +1,5 @@
-//! The other images boot as well: the Raspberry Pi's card in an emulated Raspberry Pi 3, with its
-//! own kernel, device tree, card slot and USB network, and the PC's.
+//! Boots the PC image, and the Raspberry Pi image on an emulated Pi with its own kernel, device
+//! tree, SD card slot and USB network adapter.
 
 use std::time::Duration;
 
@@ -11,15 +11,15 @@ use crate::{
     segment::Segment,
 };
 
-/// Four emulated CPUs and a card slot without DMA take their time.
+/// The boot timeout. Four emulated CPUs and an SD card slot without DMA are slow.
 const BOOT: Duration = Duration::from_secs(400);
 
 #[test]
-fn the_card_of_a_raspberry_pi_boots_to_a_ready_cluster_of_one() {
+fn the_raspberry_pi_image_boots_to_a_ready_single_node_cluster() {
     let settings = Settings {
         model: Model::Pi3,
-        // The emulated watchdog bites a machine that the emulation lets wait.
-        // The consoles are the card's own: the default is the screen, and the test reads serial.
+        // Emulation stalls would trigger the watchdog. The image's console settings are unchanged:
+        // the default is the screen, and the test reads serial.
         words: "bramble.watchdog=off".to_owned(),
         ..Settings::default()
     };
@@ -35,7 +35,7 @@ fn the_card_boots_on_raspi4b_with_two_gigabytes() {
 }
 
 #[test]
-fn the_image_for_a_pc_boots_to_a_ready_cluster_of_one() {
+fn the_image_for_a_pc_boots_to_a_ready_single_node_cluster() {
     let settings = Settings { model: Model::Pc, ..Settings::default() };
     boots_to_a_ready_cluster_of_one(settings, "x86_64", "vda4");
 }

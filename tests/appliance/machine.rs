@@ -1,4 +1,4 @@
-//! An emulated board: QEMU, a card, a cable, a console.
+//! An emulated board: QEMU with an SD card, a network link and a serial console.
 
 use std::{
     path::{Path, PathBuf},
@@ -39,9 +39,9 @@ const MIB: u64 = 1 << 20;
 /// Which board is emulated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Model {
-    /// QEMU's own board, `-M virt`.
+    /// QEMU's generic board, `-M virt`.
     Virt,
-    /// The Raspberry Pi 3 B, from whose card image everything comes.
+    /// The Raspberry Pi 3 B, booted entirely from the SD card image.
     Pi3,
     /// The Raspberry Pi 4 B with 2 GB, from the same image. It needs QEMU 9 or later.
     Pi4,
@@ -83,7 +83,7 @@ impl Model {
         }
     }
 
-    /// Its boot firmware. QEMU's Raspberry Pi has a mailbox and no flag behind it.
+    /// The boot firmware. QEMU's Raspberry Pi has a mailbox but no boot-once flag.
     fn firmware(self, card: &Card) -> FakeFirmware {
         let firmware = FakeFirmware::new(card.path());
         match self {
@@ -98,17 +98,16 @@ impl Model {
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub model: Model,
-    /// The image on its card; by default the one of its model.
+    /// The disk image. Defaults to the model's image.
     pub image: Option<PathBuf>,
-    /// How many CPUs it has; a Raspberry Pi 3 has four. Each takes one of this machine's.
+    /// The number of CPUs; a Raspberry Pi 3 has four. Each occupies a host CPU.
     pub processors: u8,
-    /// Whether its clock goes by the instructions that it executes, 2 ns each, and not by this
-    /// machine's clock: half the pace of a Cortex-A53 of 1 GHz, the slowest CPU of a supported
-    /// board.
+    /// Whether the clock advances by 2 ns per instruction instead of following the host's. That is
+    /// half the speed of a 1 GHz Cortex-A53, the slowest CPU of a supported board.
     pub counts_instructions: bool,
-    /// How big the card is; by default as big as a small one on sale would be, seen from its image.
+    /// The card's size. The default simulates a small retail SD card.
     pub card_bytes: Option<u64>,
-    /// Whether the card's lock is set.
+    /// Whether the card is write-protected.
     pub card_is_read_only: bool,
     /// Whether the card is a [`FaultyCard`].
     pub has_faulty_card: bool,
@@ -173,7 +172,7 @@ impl Machine {
         Self::with(segment, number, Settings::default())
     }
 
-    /// As [`Self::new`], with two CPUs, as every board on sale has at least.
+    /// As [`Self::new`], with two CPUs, the minimum on real boards.
     pub fn parallel(segment: &Segment, number: u8) -> Self {
         Self::with(segment, number, Settings { processors: 2, ..Settings::default() })
     }
@@ -201,7 +200,7 @@ impl Machine {
         }
     }
 
-    /// The card; leave it alone while the machine has power.
+    /// The SD card. Do not modify it while the machine is powered on.
     pub fn card(&self) -> &Card {
         &self.card
     }
@@ -211,12 +210,12 @@ impl Machine {
         self.settings.arguments.extend(["-rtc".to_owned(), format!("base={day}")]);
     }
 
-    /// The address that the segment's DHCP server gives it.
+    /// The address that the segment's DHCP server assigns to the machine.
     pub fn address(&self) -> String {
         address(self.number)
     }
 
-    /// The slot that the firmware chose for the present run, or the last.
+    /// The A/B slot that the firmware selected for the current or last run.
     pub fn slot(&self) -> Slot {
         self.boot.as_ref().expect("the machine was started").slot
     }
@@ -228,7 +227,7 @@ impl Machine {
         let folder = self.slot_folder();
         let boot = self.firmware.boot(self.reset, &folder).expect("the card boots");
         let socket = self.folder.join(format!("{name}.qmp"));
-        // A socket of the last run would be connected to in vain.
+        // Connecting to the previous run's stale socket would fail.
         let _ = std::fs::remove_file(&socket);
         let mut command = in_namespace(&self.namespace, "KILL", &self.settings.model.program());
         command
@@ -279,7 +278,7 @@ impl Machine {
         console
     }
 
-    /// Starts it and waits until its API answers.
+    /// Starts the machine and waits until its API is ready.
     pub fn boot(&mut self) -> Console {
         let console = self.start();
         console.wait_for(API_READY, BOOT);
@@ -309,7 +308,7 @@ impl Machine {
         end
     }
 
-    /// Plugs a serial stick (0403:6001) in, or pulls it out. The machine needs [`USB`].
+    /// Attaches or detaches a USB serial adapter (0403:6001). The machine needs [`USB`].
     pub fn set_stick(&mut self, is_in: bool) {
         let running = self.running.as_mut().expect("the machine has power");
         if is_in {
@@ -320,7 +319,7 @@ impl Machine {
         }
     }
 
-    /// Plugs a USB disk in, or pulls it out.
+    /// Attaches or detaches a USB disk.
     pub fn set_plugged(&mut self, name: &str, is_plugged: bool) {
         let disk = self.settings.disks.iter_mut().find(|disk| disk.name() == name).expect("a disk");
         let is_change = std::mem::replace(&mut disk.is_plugged, is_plugged) != is_plugged;
@@ -336,7 +335,7 @@ impl Machine {
         self.settings.disks.reverse();
     }
 
-    /// Waits until the machine reboots by itself, and continues that reboot.
+    /// Waits until the guest initiates a reboot, and continues that reboot.
     pub fn follow_reboot(&mut self) -> Console {
         assert_eq!(self.wait_for_end(BOOT), End::Reset);
         self.start()
@@ -354,11 +353,11 @@ impl Machine {
         self.running.is_some()
     }
 
-    /// Pulls its plug.
+    /// Cuts the power without a shutdown.
     pub fn cut_power(&mut self) {
         self.reset = Reset::Power;
         if let Some(mut running) = self.running.take() {
-            // Both fail only if it has ended already.
+            // Both calls fail only if the process has already exited.
             let _ = running.qemu.kill();
             let _ = running.qemu.wait();
         }

@@ -27,7 +27,7 @@ use crate::{
 
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// A way to ask a server.
+/// A function that sends one request to a server.
 type Question = fn(SocketAddr, Duration) -> io::Result<String>;
 
 fn by_datagram(server: SocketAddr, patience: Duration) -> io::Result<String> {
@@ -78,7 +78,7 @@ fn wait_for_rest(observer: &Observer) {
 }
 
 #[test]
-fn three_boards_answer_for_each_other_and_go_on_without_one() {
+fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
     let segment = Segment::new();
     let _boards = boot_together(&segment, 3);
     let (observer, computer) = (Observer::join(&segment, 3), Computer::new(&segment));
@@ -116,8 +116,8 @@ fn three_boards_answer_for_each_other_and_go_on_without_one() {
     for board in 1..=3 {
         wait_for_rest(&observer);
         let other = at(board % 3 + 1, 8080);
-        // A task that has taken a connection may need over a second to answer, while its emulated board starts
-        // what the lost one ran.
+        // A task may take over a second to respond on an accepted connection, while its emulated
+        // node starts the lost node's tasks.
         let ask = move || page(TcpStream::connect_timeout(&other, FIRST_TRY)?, PATIENCE);
         let load = Asker::begin(&computer.network(), Duration::from_millis(30), ask);
         let cut = Instant::now();
@@ -133,7 +133,7 @@ fn three_boards_answer_for_each_other_and_go_on_without_one() {
         observer.wait("all names lead somewhere again", three_tiers_answer);
     }
 
-    // The kernel of the machine that runs the tests may have no such driver.
+    // The ipvlan driver is tested here because the host's kernel may lack it.
     docker(
         "network create -d ipvlan --subnet 10.77.0.0/24 --gateway 10.77.0.1 --ip-range 10.77.0.222/32 home",
     );

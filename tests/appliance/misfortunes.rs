@@ -30,7 +30,7 @@ fn says_problem(console: &Console, words: &[&str]) {
 /// The message that a node logs on becoming leader.
 const LEADS: &str = "this node is now the leader";
 
-/// The node is a Ready member, with an observer beside it, and runs a container.
+/// Joins an observer, and checks that the node is Ready and can run a container.
 fn works(segment: &Segment, board: &Machine) -> Observer {
     // Otherwise the observer might bootstrap the cluster, and a second node does not become a
     // manager.
@@ -44,7 +44,7 @@ fn works(segment: &Segment, board: &Machine) -> Observer {
 }
 
 #[test]
-fn a_clock_of_1970_a_cable_that_is_plugged_in_late_and_a_mistake_in_the_configuration() {
+fn a_clock_at_1970_a_late_link_and_an_invalid_setting() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
     board.set_clock("1970-01-01");
@@ -91,22 +91,22 @@ fn a_network_without_dhcp_and_a_card_without_a_data_partition() {
     assert!(!status.contains(segment.key()) && !status.contains("cannot read them"));
 }
 
-/// One after the other on one card, which was in use before each.
+/// Injects the faults in sequence on one card, which is in use before each.
 #[test]
-fn a_few_bad_blocks_a_garbled_identity_and_a_full_data_partition() {
+fn a_few_bad_blocks_a_corrupt_identity_and_a_full_data_partition() {
     let segment = Segment::new();
-    // Small, so that it is soon full; an image's 64 MB are kept free.
+    // A small card fills quickly; 64 MB are kept free for an image.
     let settings = Settings { card_bytes: Some(900 << 20), ..Settings::default() };
     let mut board = Machine::with(&segment, 1, settings);
     board.boot();
     drop(works(&segment, &board));
     board.cut_power();
 
-    // Damage beyond the superblock, which fsck can repair.
+    // Corruption beyond the superblock, which fsck can repair.
     board.card().garble(crate::card::DATA, 1 << 20, 256 << 10);
     let console = board.boot();
     println!("it says: {:#?}", console.problems());
-    // An observer that gets no answer from the busy node would bootstrap a cluster of its own.
+    // An observer that gets no response from the busy node would bootstrap its own cluster.
     console.wait_for("session opened", crate::machine::BOOT);
     drop(works(&segment, &board));
     board.cut_power();
@@ -128,7 +128,7 @@ fn a_few_bad_blocks_a_garbled_identity_and_a_full_data_partition() {
 }
 
 #[test]
-fn a_data_partition_that_is_garbled() {
+fn a_corrupt_data_partition() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
     // The superblock, the group descriptors and more.
@@ -154,7 +154,7 @@ fn a_data_partition_that_is_garbled() {
 }
 
 #[test]
-fn a_data_partition_of_a_stranger() {
+fn a_foreign_data_partition() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
     board.card().replace_data();
@@ -175,7 +175,7 @@ fn a_card_with_its_lock_set() {
 }
 
 #[test]
-fn a_configuration_of_garbage_beside_what_imager_wrote() {
+fn a_configuration_that_is_invalid_beside_imager_settings() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
     let noise: Vec<u8> = (0..=255).cycle().take(3000).collect();
@@ -186,7 +186,7 @@ fn a_configuration_of_garbage_beside_what_imager_wrote() {
     let console = board.boot();
     says_problem(&console, &["bramble.toml", "configuration", "settings"]);
     assert!(console.says("kitchen"), "{}", console.tail());
-    // It has no key, and is the first of all.
+    // The node has no cluster key and is the first on the network.
     console.wait_for(crate::one_board::FOUNDING, BOOT);
 }
 

@@ -37,9 +37,9 @@ tail -n 5 /tmp/log
 "#;
 
 #[test]
-fn a_daemon_in_a_container_makes_room_for_the_cgroups_of_its_own() {
+fn a_daemon_in_a_container_creates_its_own_cgroups() {
     let segment = Segment::new();
-    // A card's firmware has no command line: the container has this machine's own binary.
+    // The appliance's binary has no CLI, so the container runs the host's binary.
     let settings = Settings { model: Model::Pc, ..Settings::default() };
     let mut board = Machine::with(&segment, 1, settings);
     board.boot().wait_for(FOUNDING, BOOT);

@@ -20,13 +20,13 @@ use crate::{
     segment::Segment,
 };
 
-/// How long anything in the cluster may take before a test gives up on it. Emulated boards are slow.
+/// The timeout for any cluster operation. Emulated boards are slow.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(200);
 /// The poll interval. Most requests go to the leader, a busy emulated node.
 const PACE: Duration = Duration::from_millis(120);
-/// Its host name; tests tell machines from it by that.
+/// The observer's host name, which distinguishes it from the machines.
 pub const NAME: &str = "observer";
-/// Of how many services the tasks are shown when a test failed.
+/// The number of services whose tasks are shown when a test fails.
 const STORY_SERVICES: usize = 5;
 /// The timeout for a graceful shutdown.
 const ENDING: Duration = Duration::from_secs(30);
@@ -37,7 +37,7 @@ pub struct Observer {
     namespace: String,
     folder: PathBuf,
     keeper: Child,
-    /// The client that runs now.
+    /// The PID of the running client.
     client: Mutex<Option<u32>>,
 }
 
@@ -88,7 +88,7 @@ impl Observer {
     }
 
     /// Starts the node and waits until it is a member of a cluster with `machines` Ready machines.
-    /// It takes no tasks and no part in the consensus.
+    /// The observer runs no tasks and does not vote.
     pub fn join(segment: &Segment, machines: usize) -> Self {
         let observer = Self::start(segment);
         let mut own = None;
@@ -108,8 +108,8 @@ impl Observer {
         observer
     }
 
-    /// Waits until `count` machines are Ready and one of them leads. The cluster may have made the
-    /// observer a manager again when a machine was lost: then it is demoted once more.
+    /// Waits until `count` machines are Ready and one is the leader. Demotes the observer again if
+    /// the cluster promoted it after losing a machine.
     pub fn wait_for_leading_machine(&self, count: usize) -> Vec<Node> {
         let mut ready = Vec::new();
         self.wait(&format!("{count} machines are Ready and one leads"), || {
@@ -123,7 +123,7 @@ impl Observer {
         ready
     }
 
-    /// Loads busybox into the cluster, for QEMU's own board.
+    /// Loads busybox into the cluster, for QEMU's `virt` board.
     pub fn load_busybox(&self) {
         self.load_busybox_for(Model::Virt);
     }
@@ -140,7 +140,7 @@ impl Observer {
         self.insist(&["load", "--quiet", "-i", text(&archive)]);
     }
 
-    /// Runs the real `docker` client on the cluster; the test fails if it does.
+    /// Runs the Docker CLI against the cluster, and panics if it fails.
     pub fn docker(&self, arguments: &[&str]) -> String {
         let output = self.try_docker(arguments);
         assert!(
@@ -159,7 +159,7 @@ impl Observer {
         self.wait(&format!("docker {arguments:?} is answered"), || {
             let output = self.try_docker(arguments);
             failure = (!output.status.success()).then(|| both(&output));
-            // The leader, too, changes a new service: it gives it addresses.
+            // The leader also updates a new service, to allocate its addresses.
             let passes =
                 |said: &String| said.contains("leader") || said.contains("out of sequence");
             !failure.as_ref().is_some_and(passes)
@@ -185,7 +185,7 @@ impl Observer {
         }
     }
 
-    /// Runs a busybox service of one shell line, pinned by further `options`, and does not wait.
+    /// Creates a busybox service that runs a shell command, placed by `options`. Does not wait.
     pub fn serve(&self, name: &str, options: &[&str], line: &str) {
         self.serve_on_default_network(name, &[&["--network", "host"], options].concat(), line);
     }
@@ -205,11 +205,11 @@ impl Observer {
         self.serve("sabotage", &[&["--constraint", constraint], &kernel[..]].concat(), line);
     }
 
-    /// Asks the API; `None` if it does not answer with success and JSON (or `OK`).
+    /// Sends a GET request. Returns `None` unless it succeeds with JSON or `OK`.
     pub fn get(&self, path: &str) -> Option<Value> {
         let mut stream = UnixStream::connect(self.socket()).ok()?;
         stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
-        // Version 1.0: the answer comes in one piece.
+        // HTTP/1.0 avoids chunked encoding.
         write!(stream, "GET {path} HTTP/1.0\r\nHost: board\r\n\r\n").ok()?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).ok()?;
@@ -220,7 +220,7 @@ impl Observer {
         if body.trim() == "OK" { Some(Value::Bool(true)) } else { serde_json::from_str(body).ok() }
     }
 
-    /// All members, as the cluster knows them; none if it does not answer.
+    /// All cluster members, or none if the API does not respond.
     pub fn nodes(&self) -> Vec<Node> {
         let nodes = self.get("/nodes").unwrap_or_default();
         let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -261,7 +261,7 @@ impl Observer {
         node.unwrap_or_else(|| panic!("no node at {address}: {nodes:#?}")).clone()
     }
 
-    /// On which nodes the service's tasks run that should, one id a task.
+    /// The node ID of each of the service's tasks whose desired and actual states are `running`.
     pub fn running(&self, service: &str) -> Vec<String> {
         let filters = format!("/tasks?filters=%7B%22service%22%3A%7B%22{service}%22%3Atrue%7D%7D");
         let tasks = self.get(&filters).unwrap_or_default();
@@ -324,7 +324,7 @@ impl Drop for Observer {
         while matches!(self.keeper.try_wait(), Ok(None)) && std::time::Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(20));
         }
-        // Both fail only if it has ended, as it should have.
+        // Both calls fail only if the process has already exited.
         let _ = self.keeper.kill();
         let _ = self.keeper.wait();
         let _ = try_run("ip", &["netns", "delete", &self.namespace]);
@@ -337,7 +337,7 @@ fn remove_cgroups(name: &str) {
     let root = PathBuf::from("/sys/fs/cgroup");
     let hierarchies = fs::read_dir(&root).into_iter().flatten().flatten().map(|entry| entry.path());
     for hierarchy in std::iter::once(root.clone()).chain(hierarchies) {
-        // Empty by now, or not there.
+        // The cgroup is empty by now, or does not exist.
         let _ = fs::remove_dir(hierarchy.join(name));
     }
 }

@@ -15,7 +15,7 @@ use crate::{
 };
 
 #[test]
-fn a_system_that_is_offered_is_installed_unless_a_stranger_has_signed_it() {
+fn an_offered_os_update_is_installed_unless_its_signature_is_untrusted() {
     let segment = Segment::new();
     let (folder, mut board) = (segment.folder(), Machine::new(&segment, 1));
     let publish = |key| good_with(&folder.join("new.bup"), &key, |header| header.version.major = 9);

@@ -1,4 +1,4 @@
-//! One node alone is a cluster, and containers on it are contained.
+//! A single node forms a cluster and isolates its containers.
 
 use std::time::Duration;
 
@@ -28,13 +28,13 @@ pub const PHASES: &[&str] = &[
 ];
 /// The message that a node logs when it discovers no cluster with its key.
 pub const FOUNDING: &str = "bootstrapping a cluster";
-/// How long a board rests before it counts as idle: the kernel tidies up a disk that is new to it.
+/// The delay before a board counts as idle, while the kernel initializes the new file system.
 const REST: Duration = Duration::from_secs(75);
 
 const MEGABYTE: f64 = 1e6;
 
 #[test]
-fn a_board_boots_to_a_ready_cluster_of_one_within_four_seconds() {
+fn a_board_boots_to_a_ready_single_node_cluster_within_four_seconds() {
     let segment = Segment::new();
     let settings = Settings { counts_instructions: true, ..Settings::default() };
     let mut board = Machine::with(&segment, 1, settings);
@@ -53,7 +53,7 @@ fn a_board_boots_to_a_ready_cluster_of_one_within_four_seconds() {
 }
 
 #[test]
-fn a_container_on_a_board_is_contained() {
+fn a_container_is_isolated_from_its_node() {
     let segment = Segment::new();
     let mut board = Machine::parallel(&segment, 1);
     board.boot().wait_for(FOUNDING, BOOT);
@@ -74,7 +74,7 @@ fn a_container_on_a_board_is_contained() {
     let grown = data_size(&ask(&observer, &node, "df -Pk /")).expect("the size is told");
     assert!(grown > 1 << 30, "the data partition has grown to the card: {grown} bytes");
 
-    // The first block device that the kernel knows, whatever it is: no container may open it.
+    // Containers must not open any block device, so try the first one listed.
     let line = "read major minor name rest < /proc/diskstats; mknod /dev/disk b $major $minor; \
                 head -c 1 /dev/disk && echo the disk is open";
     let facts = ask(&observer, &node, line);

@@ -1,4 +1,4 @@
-//! A board is switched off, restarted, or its kernel dies: each in order.
+//! Power-off, reboot and kernel panic.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ use crate::{
 
 /// The timeout for a graceful shutdown, which includes the containers' 10 s grace period.
 const ENDING: Duration = Duration::from_secs(60);
-/// The kernel waits 10 s after a panic, for people to read it.
+/// The kernel waits 10 s after a panic, so that users can read the message.
 const PANIC: Duration = Duration::from_secs(60);
 const VOLUME: [&str; 2] = ["--mount", "type=volume,source=kept,target=/data"];
 
 /// Checks how QEMU reports each shutdown, and that the node keeps its identity.
 #[test]
-fn a_board_is_the_same_member_after_a_restart_a_switch_off_and_a_panic() {
+fn a_node_keeps_its_identity_after_a_reboot_a_power_off_and_a_panic() {
     let segment = Segment::new();
     let mut board = Machine::parallel(&segment, 1);
     board.boot().wait_for(FOUNDING, crate::machine::BOOT);

@@ -24,9 +24,9 @@ use crate::{
 
 /// The soak test, `tests/run power-cuts`, uses 500.
 const CUTS: u32 = 2;
-/// Cuts while the board boots come within this time of power-on.
+/// The time window for cuts during boot, from power-on.
 const BOOTING: Duration = Duration::from_secs(8);
-/// The others come within this time of load.
+/// The time window for cuts under load.
 const LOADED: Duration = Duration::from_secs(5);
 /// How long a response may be in flight.
 const ANSWER: Duration = Duration::from_millis(300);
@@ -55,7 +55,7 @@ struct Ledger {
 }
 
 #[test]
-fn a_board_whose_plug_is_pulled_at_any_moment_boots_and_has_lost_nothing() {
+fn a_node_boots_without_data_loss_after_a_power_cut_at_any_moment() {
     let cuts = figures::length("BRAMBLE_POWER_CUTS", CUTS);
     let seed = figures::length("BRAMBLE_POWER_CUTS_SEED", fresh_seed());
     let mut dice = Dice(seed);
@@ -107,7 +107,7 @@ fn a_board_whose_plug_is_pulled_at_any_moment_boots_and_has_lost_nothing() {
 }
 
 impl Ledger {
-    /// Everything acknowledged is true after `cuts` cuts.
+    /// Checks that every acknowledged write has survived `cuts` power cuts.
     fn check(&mut self, observer: &Observer, cuts: u32) {
         let listed = observer.docker(&["service", "ls", "--format", "{{.Name}}"]);
         let listed: BTreeSet<&str> = listed.lines().collect();
@@ -118,7 +118,7 @@ impl Ledger {
             assert!(!listed.contains(name.as_str()), "after {cuts} cuts: {name} came back");
         }
         self.removed.clear();
-        // From now on it is known what became of these.
+        // The outcome of these requests is now known.
         for name in std::mem::take(&mut self.unsure) {
             if listed.contains(name.as_str()) {
                 self.kept.insert(name);
@@ -140,7 +140,7 @@ impl Ledger {
         );
     }
 
-    /// Writes to the cluster until `after`, when `cut` is called in the middle of it.
+    /// Writes to the cluster, and calls `cut` under load once `after` has elapsed.
     fn load_until(&mut self, observer: &Observer, after: Duration, cut: impl FnOnce()) {
         let is_over = AtomicBool::new(false);
         std::thread::scope(|scope| {

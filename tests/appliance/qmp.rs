@@ -14,12 +14,12 @@ use serde_json::{Value, json};
 /// How long QEMU may take to open its socket.
 const OPENING: Duration = Duration::from_secs(20);
 
-/// How a machine ended.
+/// Why a machine stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
-    /// It switched itself off.
+    /// The guest powered off.
     PowerOff,
-    /// It asked for a restart, or its watchdog did.
+    /// The guest rebooted, or its watchdog expired.
     Reset,
     /// QEMU exited without an event, as when killed.
     Cut,
@@ -68,7 +68,7 @@ impl Qmp {
         self.commands.write_all(line.as_bytes()).expect("QEMU listens");
     }
 
-    /// Why the machine ended; call it once QEMU has.
+    /// Why the machine stopped. Call this after QEMU has exited.
     pub fn end(&mut self) -> End {
         if let Some(reader) = self.reader.take() {
             reader.join().expect("the reader of QEMU's events does not panic");
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reason_of_an_end_is_understood() {
+    fn the_shutdown_reason_is_parsed() {
         let said =
             |reason: &str| format!(r#"{{"event":"SHUTDOWN","data":{{"reason":"{reason}"}}}}"#);
         assert_eq!(end_in(&said("guest-shutdown")), Some(End::PowerOff));

@@ -24,7 +24,7 @@ fn in_base64(bytes: &[u8]) -> Vec<String> {
 }
 
 #[test]
-fn a_secret_is_nowhere_on_the_card_of_the_board_that_uses_it() {
+fn a_secret_is_not_in_plain_text_on_the_card_of_the_node_that_uses_it() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
     board.boot().wait_for(FOUNDING, BOOT);

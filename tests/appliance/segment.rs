@@ -1,4 +1,4 @@
-//! The Ethernet segment of a test: a switch in a network namespace, and cables to it.
+//! A test's Ethernet segment: a bridge in a network namespace, and the links to it.
 
 use std::{
     fs,
@@ -11,7 +11,7 @@ use crate::{
     dhcp::Dhcp,
 };
 
-/// The switch's own interface; the DHCP server answers there.
+/// The bridge interface, on which the DHCP server listens.
 pub const BRIDGE: &str = "segment";
 const PREFIX: &str = "bramble-appliance";
 
@@ -64,7 +64,7 @@ impl Segment {
         Path::new("/run/netns").join(&self.namespace)
     }
 
-    /// Where the disks of this test lie.
+    /// The directory for this test's disk images.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
@@ -85,7 +85,7 @@ impl Segment {
         name
     }
 
-    /// Pulls machine `number`'s cable, or plugs it in.
+    /// Connects or disconnects the link of machine `number`.
     pub fn set_cable(&self, number: u8, is_plugged_in: bool) {
         let state = if is_plugged_in { "up" } else { "down" };
         self.ip(&["link", "set", &format!("board{number}"), state]);
@@ -93,9 +93,9 @@ impl Segment {
 
     /// Connects another network namespace, in which the link is `eth0`.
     pub fn lay_cable(&self, namespace: &str, addresses: &[&str]) {
-        // Its end here is called as the machine is, the last word of the namespace's name.
+        // Name the bridge port after the machine, which is the namespace's suffix.
         let end = namespace.rsplit('-').next().expect("there is a last word");
-        // A namespace that was deleted may keep its cable for a while.
+        // The veth pair of a deleted namespace may linger.
         drop(try_run("ip", &["-n", &self.namespace, "link", "delete", end]));
         self.ip(&["link", "add", end, "type", "veth", "peer", "name", "eth0", "netns", namespace]);
         self.ip(&["link", "set", end, "master", BRIDGE, "up"]);
@@ -143,7 +143,7 @@ impl Drop for Segment {
     }
 }
 
-/// The namespaces and directories of tests whose process ended before it could remove them.
+/// Removes the namespaces and directories that killed tests left behind.
 fn remove_what_killed_tests_left() {
     let is_dead = |name: &str| {
         let rest = name.strip_prefix(PREFIX).and_then(|rest| rest.strip_prefix('-'));

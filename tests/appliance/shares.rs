@@ -11,7 +11,7 @@ use crate::{
     segment::Segment,
 };
 
-/// Runs a line of shell in a service with a volume at `/data`.
+/// Runs a shell command in a service with a volume at `/data`.
 fn serve(observer: &Observer, name: &str, volume: &str, options: &[&str], line: &str) {
     let mount = format!("type=volume,source={volume},target=/data");
     let options = options.iter().map(|option| format!(",\"volume-opt={option}\""));
@@ -25,7 +25,7 @@ fn read(path: &Path) -> String {
 }
 
 #[test]
-fn services_keep_their_data_on_a_disk_station_and_backups_go_there() {
+fn services_store_their_data_and_backups_on_a_nas() {
     let segment = Segment::new();
     let station = DiskStation::new(&segment);
     let mut board = Machine::parallel(&segment, 1);

@@ -12,7 +12,7 @@ use crate::{
 };
 
 #[test]
-fn on_two_boards_a_service_follows_its_stick_from_one_to_the_other() {
+fn a_service_follows_its_usb_device_between_two_boards() {
     let segment = Segment::new();
     let with_usb = |number| {
         let arguments = USB.map(str::to_owned).into();

@@ -1,4 +1,4 @@
-//! Three nodes with the same card are one cluster, and lose nothing when one loses its power.
+//! Three nodes with the same image form a cluster, and lose nothing when one loses power.
 
 use std::time::{Duration, Instant};
 
@@ -42,7 +42,7 @@ pub fn start_together(mut boards: Vec<Machine>) -> Vec<Machine> {
 }
 
 #[test]
-fn three_boards_are_one_cluster_and_replace_what_a_lost_one_ran() {
+fn three_nodes_form_a_cluster_and_reschedule_the_tasks_of_a_lost_node() {
     let segment = Segment::new();
     let mut boards = boot_together(&segment, 3);
     let observer = Observer::join(&segment, 3);
@@ -89,7 +89,7 @@ fn three_boards_are_one_cluster_and_replace_what_a_lost_one_ran() {
 }
 
 #[test]
-fn a_cable_that_is_pulled_and_plugged_in_again_changes_nothing() {
+fn a_temporary_link_outage_changes_nothing() {
     let segment = Segment::new();
     let boards = boot_together(&segment, 2);
     let observer = Observer::join(&segment, 2);
@@ -107,7 +107,7 @@ fn a_cable_that_is_pulled_and_plugged_in_again_changes_nothing() {
 
 /// The clock advances past certificate expiry on no node, then on one, then on all.
 #[test]
-fn boards_that_were_off_for_a_year_are_one_cluster_again() {
+fn nodes_rejoin_their_cluster_after_a_year_without_power() {
     let segment = Segment::new();
     // In real time, cold emulation is ten times slower than any board, too slow to keep a leader.
     let settings = Settings { counts_instructions: true, ..Settings::default() };

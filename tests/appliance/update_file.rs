@@ -1,5 +1,5 @@
-//! Update files. The good one is made by `cargo update-file`, as people make it; the others are made
-//! of it here, and signed with the same key, or not.
+//! Update files. `cargo update-file` builds the valid one, as it does for users. The others are
+//! derived from it here, and signed with the same key or an untrusted one.
 
 use std::{
     fs::{self, File},
@@ -17,7 +17,7 @@ use minisign::{KeyPair, SecretKey, SecretKeyBox};
 
 use crate::{card::Card, command::given, machine::Model};
 
-/// The update that `tests/run appliance` has made of the image under test.
+/// The update that `tests/run appliance` built from the image under test.
 pub fn good() -> PathBuf {
     given("BRAMBLE_UPDATE_QEMU_ARM64")
 }

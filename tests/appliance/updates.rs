@@ -27,7 +27,7 @@ use crate::{
 
 /// How long a trial boot must be healthy before it is committed.
 const HEALTHY: Duration = Duration::from_secs(60);
-/// How long a roll-out may take, with the trial in it.
+/// The rollout timeout, including the trial boot.
 const ROLLOUT: Duration = Duration::from_secs(600);
 /// Poll interval.
 const GLANCE: Duration = Duration::from_millis(20);
@@ -40,7 +40,7 @@ pub struct Bench {
     pub board: Machine,
     pub observer: Observer,
     pub node: Node,
-    // Last, for it is dropped last.
+    // Declared last so that it is dropped last.
     segment: Segment,
 }
 
@@ -63,7 +63,7 @@ impl Bench {
         self.segment.folder().join(name)
     }
 
-    /// Runs `bramble os update` to its end.
+    /// Runs `bramble os update` to completion.
     fn update(&self, arguments: &[&str], file: &std::path::Path) -> Output {
         let file = file.to_str().expect("a path of plain letters");
         self.observer.try_bramble(&[&["os", "update"], arguments, &[file]].concat())
@@ -135,14 +135,14 @@ fn slot_bytes(card: &Card, slot: Slot) -> Vec<u8> {
     card.read_bytes(extent.start, extent.length)
 }
 
-/// Whether a counted trial is on the card's record.
+/// Whether a counted trial is recorded on the card.
 fn is_armed(card: &Card) -> bool {
     let sector = card.read_bytes(ATTEMPTS_SECTOR * 512, 512);
     sector.try_into().is_ok_and(|sector| Attempts::parse(&sector).is_some())
 }
 
 #[test]
-fn a_good_update_is_kept_after_a_healthy_minute_and_no_strange_or_older_one_is_written() {
+fn a_good_update_is_committed_after_a_healthy_minute_and_untrusted_or_older_ones_are_rejected() {
     let mut bench = Bench::new(Settings::default());
     bench.observer.load_busybox();
     let place = format!("node.id=={}", bench.node.id);
@@ -194,7 +194,7 @@ fn a_good_update_is_kept_after_a_healthy_minute_and_no_strange_or_older_one_is_w
     bench.runs(Slot::B);
 }
 
-/// The update is refused, for a reason, before anything is written.
+/// Asserts that the update is rejected with `reason` before anything is written.
 fn refuses(bench: &Bench, file: &std::path::Path, reason: &str) {
     let (card, running) = (bench.board.card(), bench.board.slot());
     let (staged, before) =
@@ -214,7 +214,7 @@ fn an_update_that_stays_unhealthy_is_rolled_back() {
 
 /// In the `rollbacks` suite. By default, `boot_settings` covers a panic during a trial boot.
 #[test]
-fn a_system_that_panics_or_stays_sick_is_given_up_and_the_roll_out_says_why() {
+fn an_update_that_panics_or_is_unreachable_is_rolled_back_with_a_reason() {
     let mut bench = Bench::new(Settings::default());
     // No init program and no root device.
     let words = "console=ttyAMA0 panic=1 quiet rdinit=/none";
@@ -249,11 +249,11 @@ fn given_up(bench: &mut Bench, words: &str, sign: &str, reason: &str) {
 
 /// Uses firmware without a boot-once flag, where a trial is recorded in two sectors of the card.
 #[test]
-fn a_board_whose_plug_is_pulled_at_any_step_of_an_update_is_a_member_again() {
+fn a_node_rejoins_after_a_power_cut_at_any_step_of_an_update() {
     let mut bench = Bench::new(Settings { has_no_flag: true, ..Settings::default() });
     assert_eq!(bench.status()["backend"], "counted");
     bench.board.cut_power();
-    // So that every piece of the slot has to be written.
+    // Overwrite the slot, so that the update has to write every chunk.
     let extent = bench.board.card().extent(Slot::B.partition());
     let length = usize::try_from(extent.length).expect("it fits into memory");
     bench.board.card().garble(Slot::B.partition(), 0, length);
@@ -307,8 +307,8 @@ fn cut_while_writing(bench: &mut Bench) {
     board.boot();
 }
 
-/// At the moment when the record of the trial is on the card. The trial may begin all the same, and
-/// is cut short then.
+/// Cuts the power as soon as the trial is recorded on the card. If the trial boot starts anyway, it
+/// is interrupted too.
 fn cut_while_arming(bench: &mut Bench) {
     let mut is_cut = false;
     cut_and_given_up(bench, |board| {
@@ -323,7 +323,7 @@ fn cut_while_arming(bench: &mut Bench) {
     assert!(is_cut, "a trial was armed");
 }
 
-/// When the board is on trial, has been a member for a while, and is not kept yet.
+/// Cuts the power during the trial boot, after the node has rejoined and before the commit.
 fn cut_on_trial(board: &mut Machine) -> bool {
     let is_on_trial = board.slot() == Slot::B;
     if is_on_trial {

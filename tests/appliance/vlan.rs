@@ -10,7 +10,7 @@ use crate::{
 const VLAN: u16 = 5;
 
 #[test]
-fn boards_on_a_vlan_find_each_other_and_not_the_board_beside_it() {
+fn nodes_on_a_vlan_discover_each_other_but_not_an_untagged_node() {
     let segment = Segment::new();
     let mut boards: Vec<Machine> = (1..=3).map(|number| Machine::new(&segment, number)).collect();
     let (beside, tagged) = boards.split_last_mut().expect("there are three");

@@ -50,7 +50,7 @@ fn stolen_from(lab: &Lab, board: u8, folder: &Path) -> (PathBuf, PathBuf) {
     (certificate_path, key_path)
 }
 
-/// Follows something until it ends.
+/// A client process that follows a stream.
 struct Stream(Child);
 
 impl Stream {
@@ -71,7 +71,7 @@ impl Drop for Stream {
     }
 }
 
-/// `bramble top` draws on a terminal until a key ends it, and prints the nodes where there is none.
+/// Checks that `bramble top` draws until a key quits it, and lists the nodes if it has no terminal.
 fn looks_on(lab: &Lab, computer: &Computer) {
     let (program, bundle) = (crate::lab::binary(), computer.bundle("laptop"));
     let access = format!("--host tcp://10.67.0.3:2376 --cert-path {}", bundle.display());
@@ -115,7 +115,7 @@ fn the_cli_explains_read_only_and_revoked_credentials() {
 
 /// Four nodes: three managers, and a worker that holds no log.
 #[test]
-fn a_computer_with_an_access_uses_the_cluster_until_it_is_withdrawn() {
+fn client_credentials_work_until_they_are_revoked() {
     let lab = Lab::with_whoami(4);
     let computer = Computer::beside(&lab);
     let said = computer.gets(&lab, "laptop", &[]);
@@ -159,7 +159,7 @@ fn a_computer_with_an_access_uses_the_cluster_until_it_is_withdrawn() {
 }
 
 #[test]
-fn nobody_without_an_access_gets_further_than_the_handshake() {
+fn clients_without_credentials_do_not_get_past_the_handshake() {
     let lab = Lab::with_whoami(3);
     let computer = Computer::beside(&lab);
     computer.gets(&lab, "guest", &["--read-only", "--days", "1"]);
@@ -217,7 +217,7 @@ fn nobody_without_an_access_gets_further_than_the_handshake() {
 }
 
 #[test]
-fn a_thousand_connections_keep_nobody_out() {
+fn a_thousand_idle_connections_do_not_block_clients() {
     let lab = Lab::up(3);
     let computer = Computer::beside(&lab);
     computer.gets(&lab, "laptop", &[]);

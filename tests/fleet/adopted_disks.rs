@@ -19,7 +19,7 @@ fn plug_in(project: &Project, image: &str) -> (String, File) {
 }
 
 #[test]
-fn an_erased_disk_stands_behind_a_path_and_nothing_falls_back_to_the_node() {
+fn an_erased_disk_backs_a_path_and_nothing_falls_back_to_the_node() {
     let project = Project::new(2);
     project.run("truncate -s 64m blank");
     let (device, _open) = plug_in(&project, "blank");

@@ -7,7 +7,7 @@ use crate::{http, project::Project};
 const MOUNT: &str = "--mount type=bind,src=/var/run/docker.sock,dst=/var/run/docker.sock";
 
 #[test]
-fn a_mounted_socket_answers_during_and_after_daemon_restarts() {
+fn a_mounted_socket_responds_during_and_after_daemon_restarts() {
     let project = Project::new(1);
     project.run(&format!("docker service create -d --name proxy {MOUNT} busybox"));
     project.run(&format!("docker run -d {MOUNT} busybox"));

@@ -38,7 +38,7 @@ fn started(lab: &Lab, service: &str) -> Option<String> {
 }
 
 #[test]
-fn an_application_starts_in_order_and_what_stops_working_is_replaced() {
+fn an_application_starts_in_order_and_unhealthy_tasks_are_replaced() {
     let lab = with_busybox(1);
     let file = lab.folder().join("compose.yaml");
     let labelled = ["web", "db", "setup"].into_iter().fold(SHOP.to_owned(), |text, name| {
@@ -87,7 +87,7 @@ fn follows_its_file(lab: &Lab, file: &str) {
     let before = fs::read_to_string(file).expect("it is there");
     let write = |text: String| fs::write(file, text).expect("it is written");
     let runs_as = |user: &str| {
-        // Both are a change of the service, one after the other.
+        // The two edits cause consecutive service updates.
         let text = before.replace("content: first", &format!("content: 'for {user}'"));
         write(text.replacen("    command:", &format!("    user: '{user}'\n    command:"), 1));
         let format = "{{.Spec.TaskTemplate.ContainerSpec.User}}";

@@ -7,7 +7,7 @@ use crate::{
     network_faults::with_busybox,
 };
 
-/// A container that serves the name of its host.
+/// A container that serves its host name.
 const WEB: &str = "hostname > /tmp/index.html; exec httpd -f -h /tmp";
 
 fn run(lab: &Lab, board: u8, name: &str, options: &[&str]) {
@@ -15,7 +15,7 @@ fn run(lab: &Lab, board: u8, name: &str, options: &[&str]) {
     lab.docker(board, &[&run[..], options, &["busybox", "sh", "-c", WEB]].concat());
 }
 
-/// Whether a container on a node finds a page at a name of the network `shop`.
+/// Whether a container on a node can fetch `page` from `name` on the network `shop`.
 fn finds(lab: &Lab, board: u8, name: &str, page: &str) -> bool {
     let request = r"printf 'GET / HTTP/1.0\r\n\r\n'";
     let line = format!("{request} | busybox nc -w 2 {name} 80 | busybox tail -n 1");
@@ -32,7 +32,7 @@ fn residents(lab: &Lab, board: u8) -> Vec<(String, String)> {
 }
 
 #[test]
-fn containers_of_boards_own_meet_services_and_each_other_on_an_attachable_network() {
+fn standalone_containers_reach_services_and_each_other_on_an_attachable_network() {
     let lab = with_busybox(2);
     lab.docker(1, &["network", "create", "--driver", "overlay", "--attachable", "shop"]);
     lab.docker(1, &["network", "create", "--driver", "overlay", "closed"]);

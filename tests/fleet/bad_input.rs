@@ -38,7 +38,7 @@ fn bad_services_are_refused_and_change_nothing() {
 }
 
 #[test]
-fn a_size_that_the_disk_cannot_keep_a_container_to_is_refused() {
+fn a_size_limit_that_the_disk_cannot_enforce_is_refused() {
     let lab = Lab::with_whoami(1);
     let _disk = crate::disks::Disk::give(&lab, 1, 600);
     lab.wait_until_whole();
@@ -53,7 +53,7 @@ fn a_size_that_the_disk_cannot_keep_a_container_to_is_refused() {
 }
 
 #[test]
-fn a_task_that_fits_nowhere_stays_pending_and_says_why_in_one_line() {
+fn an_unschedulable_task_stays_pending_with_a_one_line_reason() {
     let lab = Lab::with_whoami(2);
     lab.docker(
         1,
@@ -79,7 +79,7 @@ fn a_task_that_fits_nowhere_stays_pending_and_says_why_in_one_line() {
         said.contains("Pending") && said.contains("kitchen")
     });
     assert_eq!(said.trim().lines().count(), 1, "{said}");
-    // As soon as a node satisfies it, it runs.
+    // The task runs as soon as a node satisfies its constraint.
     lab.docker(1, &["node", "update", "--label-add", "room=kitchen", "board2"]);
     lab.wait("it runs in the kitchen", || lab.running(1, "picky") == [2]);
 }
@@ -103,7 +103,7 @@ fn a_malformed_archive_is_refused_and_leaves_nothing() {
 }
 
 #[test]
-fn a_bad_configuration_is_named_and_the_daemon_does_not_start() {
+fn an_invalid_configuration_is_reported_and_the_daemon_does_not_start() {
     let folder = tempfile::tempdir().expect("a folder");
     let config = folder.path().join("bramble.toml");
     for (text, word) in
@@ -124,7 +124,7 @@ fn a_bad_configuration_is_named_and_the_daemon_does_not_start() {
 }
 
 #[test]
-fn a_copied_card_is_reported_and_harms_nobody() {
+fn a_copied_card_is_reported_and_does_not_affect_other_nodes() {
     let lab = Lab::with_whoami(3);
     lab.docker(
         1,

@@ -7,10 +7,10 @@ use crate::{
     network_faults::with_busybox,
 };
 
-/// A container that serves the name of its host.
+/// A container that serves its host name.
 const WEB: &str = "hostname > /tmp/index.html; exec httpd -f -h /tmp";
 
-/// Starts a container that runs a line of shell.
+/// Starts a container that runs a shell command.
 fn run(lab: &Lab, name: &str, options: &[&str], line: &str) {
     let run = ["run", "--detach", "--name", name, "--hostname", name, "--stop-timeout", "0"];
     lab.docker(1, &[&run[..], options, &["busybox", "sh", "-c", line]].concat());
@@ -21,7 +21,7 @@ fn ask(lab: &Lab, options: &[&str], line: &str) -> Output {
     lab.try_docker(1, &[&["run", "--rm"], options, &["busybox", "sh", "-c", line]].concat())
 }
 
-/// A line of shell that fetches a page; busybox's `wget` wants more of an image.
+/// A shell command that fetches a page. The image is too minimal for busybox's `wget`.
 fn get(host: &str, port: u16) -> String {
     let request = r"printf 'GET / HTTP/1.0\r\n\r\n'";
     format!("{request} | busybox nc -w 2 {host} {port} | busybox tail -n 1")
@@ -35,7 +35,7 @@ fn fetch(lab: &Lab, url: &str) -> Option<String> {
 }
 
 #[test]
-fn a_volume_keeps_what_containers_write_and_is_not_removed_under_them() {
+fn a_volume_persists_data_and_cannot_be_removed_while_in_use() {
     let lab = with_busybox(1);
     let options = ["--opt", "type=tmpfs", "--opt", "device=tmpfs", "--opt", "o=size=1m"];
     lab.docker(1, &["volume", "create", "--label", "room=kitchen", "films"]);
@@ -60,7 +60,7 @@ fn a_volume_keeps_what_containers_write_and_is_not_removed_under_them() {
 }
 
 #[test]
-fn containers_of_a_board_find_each_other_by_name_and_are_reached_at_its_ports() {
+fn containers_on_one_node_resolve_each_other_and_publish_ports() {
     let lab = with_busybox(1);
     lab.docker(1, &["network", "create", "front"]);
     lab.docker(1, &["network", "create", "--internal", "--subnet", "10.99.0.0/24", "back"]);
@@ -121,7 +121,7 @@ fn containers_of_a_board_find_each_other_by_name_and_are_reached_at_its_ports() 
     assert!(lab.docker(1, &["network", "prune", "--force"]).contains("front"));
 }
 
-/// The tutorial's application: pages that a second container counts, with a volume of its own.
+/// The tutorial's application: a second container counts page views and has its own volume.
 const APPLICATION: &str = r#"
 services:
   web:
@@ -139,7 +139,7 @@ volumes:
 "#;
 
 #[test]
-fn compose_runs_an_application_on_one_board_and_leaves_nothing() {
+fn compose_runs_an_application_on_one_node_and_leaves_nothing() {
     let lab = with_busybox(1);
     let folder = lab.folder().join("shop");
     std::fs::create_dir(&folder).expect("a folder");

@@ -1,5 +1,4 @@
-//! `docker build` on a node, by the real client. The tutorials' Dockerfiles are built in
-//! `transcripts`.
+//! `docker build` on a node, with the Docker CLI. `transcripts` builds the tutorials' Dockerfiles.
 
 use std::{
     fs,
@@ -13,7 +12,7 @@ use crate::{
     network_faults::with_busybox,
 };
 
-/// Writes a context.
+/// Writes a build context.
 fn context(lab: &Lab, name: &str, files: &[(&str, &str)]) -> PathBuf {
     let folder = lab.folder().join("contexts").join(name);
     for (path, content) in files {
@@ -71,7 +70,7 @@ fn prune_keeps_the_current_and_previous_image_of_a_service_after_their_tag_moved
 }
 
 #[test]
-fn the_second_build_is_the_first_one() {
+fn a_repeated_build_uses_the_cache_and_yields_the_same_image() {
     let lab = with_busybox(1);
     let file = "FROM busybox\nARG WORD=a\nCOPY start /\nRUN /start > /made\nCMD cat /made\n";
     let folder =
@@ -89,7 +88,7 @@ fn the_second_build_is_the_first_one() {
 }
 
 #[test]
-fn a_build_says_what_failed_and_ends_with_its_client() {
+fn a_build_reports_failures_and_stops_when_its_client_disconnects() {
     let lab = with_busybox(1);
     let file =
         "FROM busybox\nRUN echo \"made $(id -u)\" > /made && cat /made\nRUN echo no >&2; exit 3\n";

@@ -1,4 +1,4 @@
-//! A cluster made by `docker swarm init` and `join`, as every tutorial does it.
+//! A cluster created with `docker swarm init` and `join`, as in the tutorials.
 
 use crate::lab::{Lab, both};
 
@@ -47,7 +47,7 @@ fn a_node_that_does_not_vote_prints_the_join_command() {
 }
 
 #[test]
-fn boards_that_know_nothing_of_each_other_become_a_cluster_by_hand_and_part_again() {
+fn standalone_nodes_join_and_leave_a_cluster_manually() {
     let lab = Lab::by_hand(3);
     assert!(lab.docker(2, &["info"]).contains("Swarm: inactive"));
     refused(
@@ -109,7 +109,7 @@ fn boards_that_know_nothing_of_each_other_become_a_cluster_by_hand_and_part_agai
 }
 
 #[test]
-fn of_boards_without_a_key_one_founds_and_no_other_is_a_member_before_it_is_let_in() {
+fn without_a_key_one_node_bootstraps_and_the_others_need_approval() {
     let lab = Lab::by_hand(3);
     lab.have_ask(1);
     lab.wait("the first one founds", || lab.leader(1) == Some(1));

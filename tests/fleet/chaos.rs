@@ -82,7 +82,7 @@ impl Drop for Ending<'_> {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_or_done_twice_whatever_happens_to_boards() {
+fn nothing_acknowledged_is_lost_or_applied_twice_under_node_faults() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |it| it.as_secs());
     let seed = figures::length("BRAMBLE_CHAOS_SEED", now);
     let lasts = Duration::from_secs_f64(60.0 * figures::length("BRAMBLE_CHAOS_MINUTES", MINUTES));

@@ -3,7 +3,7 @@
 use crate::lab::{Lab, both};
 
 #[test]
-fn the_docker_client_manages_nodes_from_any_board() {
+fn the_docker_client_manages_nodes_through_any_node() {
     let lab = Lab::with_whoami(3);
     let info = lab.docker(2, &["info"]);
     for words in ["Swarm: active", "Managers: 3", "Nodes: 3", "Is Manager: true"] {
@@ -37,7 +37,7 @@ fn the_docker_client_manages_nodes_from_any_board() {
 }
 
 #[test]
-fn the_docker_client_manages_services_from_any_board() {
+fn the_docker_client_manages_services_through_any_node() {
     let lab = Lab::with_whoami(3);
     lab.docker(
         1,
@@ -119,7 +119,7 @@ fn the_docker_client_manages_services_from_any_board() {
 }
 
 #[test]
-fn join_tokens_are_shown_and_rotated_and_a_board_can_leave() {
+fn join_tokens_are_shown_and_rotated_and_a_node_can_leave() {
     let lab = Lab::up(3);
     let token = lab.docker(1, &["swarm", "join-token", "--quiet", "worker"]);
     assert!(token.starts_with("BRMTKN-1-"), "{token}");

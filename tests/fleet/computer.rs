@@ -60,7 +60,7 @@ impl Computer {
         command
     }
 
-    /// The real client, with nothing but the bundle.
+    /// A Docker CLI command that has only the credentials bundle.
     pub fn docker(&self, board: u8, name: &str, arguments: &[&str]) -> Command {
         let mut command = self.command("docker");
         command

@@ -11,7 +11,7 @@ use bramble_images::{FileContent, ImageBuilder};
 
 use crate::lab::{Lab, both};
 
-/// A lab of one node, whose image `shell` has busybox and runs its shell.
+/// A single-node lab with an image `shell` that runs the busybox shell.
 fn lab_with_shell() -> Lab {
     let lab = Lab::up(1);
     let mut image = ImageBuilder::new()
@@ -30,7 +30,7 @@ fn lab_with_shell() -> Lab {
     lab
 }
 
-/// Runs the client, types into it, and returns how it ended.
+/// Runs the client with `input` on standard input, and returns its output and exit status.
 fn typed(lab: &Lab, arguments: &[&str], input: &str) -> Output {
     let mut client = Command::new("docker")
         .env("DOCKER_HOST", format!("unix://{}", lab.socket(1).display()))
@@ -71,7 +71,7 @@ fn leave_by_keys(lab: &Lab) {
 }
 
 #[test]
-fn docker_run_is_as_people_know_it() {
+fn docker_run_behaves_as_on_docker() {
     let lab = lab_with_shell();
     let run = |arguments: &[&str]| lab.try_docker(1, &[&["run", "--rm"], arguments].concat());
     let said = run(&["shell", "sh", "-c", "echo out; echo err >&2; exit 7"]);
@@ -92,7 +92,7 @@ fn docker_run_is_as_people_know_it() {
 }
 
 #[test]
-fn a_container_lives_until_it_is_removed() {
+fn a_container_persists_until_it_is_removed() {
     let lab = lab_with_shell();
     let line = "echo run >> /runs; cat /runs; exec sleep 1000";
     let id = lab.docker(
@@ -115,7 +115,7 @@ fn a_container_lives_until_it_is_removed() {
     lab.docker(1, &["rename", "one", "other"]);
     let refused = lab.try_docker(1, &["rm", "other"]);
     assert!(both(&refused).contains("container is running"), "{}", both(&refused));
-    // The daemon dies: the container runs on, and the next daemon knows it.
+    // The container survives a daemon crash, and the new daemon adopts it.
     let before = inspect(&lab, "other", "{{.State.Pid}} {{.State.StartedAt}}");
     lab.crash(1);
     let status = |lab: &Lab| lab.try_docker(1, &["ps", "--format", "{{.Names}}"]);
@@ -128,7 +128,7 @@ fn a_container_lives_until_it_is_removed() {
 }
 
 #[test]
-fn containers_run_again_as_their_policy_says_also_when_their_board_starts() {
+fn restart_policies_apply_after_an_exit_and_a_node_restart() {
     let lab = lab_with_shell();
     let run = |policy: &str, name: &str, line: &str| {
         let arguments =

@@ -24,7 +24,7 @@ pub(crate) fn browse(lab: &Lab, script: &str, variables: &[(&str, &str)]) -> Str
 }
 
 #[test]
-fn a_person_lets_boards_in_deploys_looks_and_loses_a_board_on_the_dashboard() {
+fn a_user_approves_nodes_deploys_inspects_and_sees_a_node_fail_on_the_dashboard() {
     let lab = load_busybox(Lab::by_hand(3));
     for board in 1..=3 {
         lab.have_ask(board);

@@ -27,7 +27,7 @@ const REDIS: &str = "/usr/bin/redis-check-rdb";
 const FAULTS: usize = 8;
 /// Rows that must be written after each fault before the next.
 const ROWS: u64 = 20;
-/// How long the database may take for an answer; it flushes every write.
+/// The response timeout. The database flushes every write.
 const ANSWER: Duration = Duration::from_secs(5);
 
 /// A fault injected into a node or the service.
@@ -79,7 +79,7 @@ const KINDS: &[(&str, Fault)] = &[
         let file = file.to_str().expect("a path");
         scene.must(witness, &["volume", "backup", "db", "--to", file]);
         scene.kill_server();
-        // To its own newest state, so that no row may be missing.
+        // Restore the latest state, so that every row must still be present.
         scene.load.pause(|| {
             scene.must(witness, &["volume", "backup", "db", "--to", file]);
             scene.must(witness, &["volume", "restore", "--stop", "db", file]);
@@ -170,7 +170,7 @@ impl Scene {
         scene
     }
 
-    /// A number below `end`, from a sequence that the seed decides.
+    /// A seeded pseudorandom number below `end`.
     fn draw(&self, end: u64) -> u64 {
         let step = |old: u64| {
             old.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407)
@@ -184,7 +184,7 @@ impl Scene {
         sockets(&self.lab)
     }
 
-    /// The node that has the database, and one that has not.
+    /// The node that runs the database, and one that does not.
     fn places(&self) -> (u8, u8) {
         self.lab.wait("it runs", || self.home().is_some());
         let home = self.home().expect("it runs");
@@ -215,7 +215,7 @@ impl Scene {
         command
     }
 
-    /// Runs `bramble` against a node; the test fails if it does.
+    /// Runs `bramble` against a node, and panics if it fails.
     fn must(&self, board: u8, arguments: &[&str]) {
         let output: Output = self.command(board, arguments).output().expect("bramble starts");
         assert!(output.status.success(), "bramble {arguments:?}: {}", both(&output));
@@ -228,7 +228,7 @@ impl Scene {
     }
 }
 
-/// An image with Redis and what it is linked to. It has a write on the disk before it acknowledges it.
+/// Writes an image with Redis and its libraries. Redis flushes each write before acknowledging it.
 fn write_image(archive: &Path) {
     let linked = Command::new("ldd").arg(REDIS).output().expect("ldd starts");
     let linked = String::from_utf8_lossy(&linked.stdout).into_owned();
@@ -259,14 +259,14 @@ fn write_image(archive: &Path) {
     image.write_archive(&"redis".parse().expect("a name"), file).expect("redis is installed");
 }
 
-/// Where the database answers, on whichever node it is.
+/// The database's socket path on each node.
 fn sockets(lab: &Lab) -> Vec<PathBuf> {
     let volume =
         |board: u8| lab.folder().join(board.to_string()).join("data/volumes/db/data/socket");
     (1..=lab.boards).map(volume).collect()
 }
 
-/// The processes of all databases of a lab, on whichever node and volume.
+/// The PIDs of all database servers in a lab, on any node and volume.
 fn servers(lab: &Path) -> BTreeSet<u32> {
     let lab = lab.file_name().and_then(|name| name.to_str()).expect("a name");
     let processes = fs::read_dir("/proc").expect("it is there").flatten();
@@ -291,7 +291,7 @@ impl Database {
         Some(Self { reader: BufReader::new(stream) })
     }
 
-    /// Its answer to a command; `None` if there is none, or if it refuses.
+    /// Sends a command. Returns `None` if the response is missing or an error.
     fn ask(&mut self, words: &[&str]) -> Option<String> {
         let mut line = words.join(" ");
         line.push_str("\r\n");
@@ -346,7 +346,7 @@ impl Load {
         assert!(complaints.is_empty(), "{what}: {complaints:?}");
     }
 
-    /// Does something while no row is written.
+    /// Runs `act` while writes are paused.
     fn pause(&self, act: impl FnOnce()) {
         let _writing = self.shared.writing.lock().expect("a lock");
         act();

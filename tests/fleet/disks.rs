@@ -13,17 +13,17 @@ use crate::lab::Lab;
 /// The file system's block size.
 const BLOCK: u64 = 4096;
 
-/// A small ext4 that a node of a lab has its data on. It must outlive the lab.
+/// A small ext4 file system for a lab node's data. It must outlive the lab.
 pub struct Disk {
     board: u8,
-    /// Where it is mounted: outside of the lab's directory, whose supervisor unmounts what it finds
-    /// there.
+    /// The mount point. It is outside the lab's directory, where the supervisor unmounts
+    /// everything.
     folder: PathBuf,
     image: PathBuf,
 }
 
 impl Disk {
-    /// Moves a node's data to a disk of so many MiB; the node is without power meanwhile.
+    /// Moves a node's data to a disk of the given size, while the node is powered off.
     pub fn give(lab: &Lab, board: u8, mebibytes: u64) -> Self {
         let folder = PathBuf::from(format!("{}-disk{board}", lab.folder().display()));
         let image = folder.with_extension("image");
@@ -84,7 +84,7 @@ impl Disk {
         disk.f_bavail * disk.f_frsize
     }
 
-    /// Forgets all that the node has written, as a new card does. The node must be without power.
+    /// Erases the node's data, to simulate a new SD card. The node must be powered off.
     pub fn wipe(&self) {
         for entry in fs::read_dir(&self.folder).expect("it is mounted").flatten() {
             run("rm", &["-rf"], &[&entry.path()]);

@@ -29,12 +29,12 @@ impl Dockerd {
         Self::by(Command::new("dockerd").args(["--iptables=false", "--bridge=none"]))
     }
 
-    /// One with its bridge and its rules, on a computer of its own.
+    /// Starts a daemon with its bridge and iptables rules on a separate computer.
     pub fn on(computer: &Computer) -> Self {
         Self::by(&mut computer.command("dockerd"))
     }
 
-    /// One with its bridge and its iptables rules, in a lab node's network namespace.
+    /// Starts a daemon with its bridge and iptables rules in a lab node's network namespace.
     pub fn beside(lab: &Lab, node: u8) -> Self {
         let programs = std::env::var("BRAMBLE_DOCKERD_PATH").expect("tests/run sets it");
         let path = format!("{programs}:{}", std::env::var("PATH").expect("a search path"));
@@ -68,7 +68,7 @@ impl Dockerd {
         format!("unix://{}", self.folder.join("sock").display())
     }
 
-    /// Runs the client against it; the test fails if that does.
+    /// Runs the Docker CLI against this daemon, and panics if it fails.
     pub fn docker(&self, arguments: &[&str]) -> String {
         let output =
             Command::new("docker").env("DOCKER_HOST", self.host()).args(arguments).output();

@@ -49,7 +49,7 @@ impl Registry {
         Self { computer, server }
     }
 
-    /// Puts an image of so many bytes into it that cannot be compressed, and that runs for ever.
+    /// Pushes an image that has `bytes` of incompressible data and runs indefinitely.
     fn fill(&self, lab: &Lab, name: &str, bytes: u64) {
         let image = ImageBuilder::new()
             .file("/bramble", FileContent::Copy(binary()), 0o755)
@@ -94,7 +94,7 @@ impl Registry {
         assert!(output.status.success(), "{}", both(&output));
     }
 
-    /// Bytes that went to the nodes so far.
+    /// The bytes sent to the nodes so far.
     fn sent(&self) -> f64 {
         let mut ip = self.computer.command("ip");
         let output =
@@ -112,7 +112,7 @@ impl Drop for Registry {
 }
 
 #[test]
-fn five_boards_get_an_image_by_one_copy_and_nearly_as_soon_as_one() {
+fn five_nodes_share_one_download_and_pull_nearly_as_fast_as_one() {
     const IMAGE_BYTES: u64 = 100 << 20;
     let lab = Lab::up(5);
     let registry = Registry::beside(&lab);
@@ -141,7 +141,7 @@ fn five_boards_get_an_image_by_one_copy_and_nearly_as_soon_as_one() {
 }
 
 #[test]
-fn a_large_image_takes_little_memory_on_its_way() {
+fn pulling_a_large_image_uses_little_memory() {
     let lab = Lab::up(1);
     let registry = Registry::beside(&lab);
     registry.fill(&lab, "large", 1 << 30);

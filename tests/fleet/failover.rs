@@ -51,7 +51,7 @@ fn replicas_of_a_lost_leader_run_elsewhere() {
 }
 
 #[test]
-fn a_hiccup_restarts_nothing_and_the_heartbeat_period_delays_failover() {
+fn a_brief_outage_restarts_nothing_and_the_heartbeat_period_delays_failover() {
     // Of two nodes only one is a manager, so no election interferes.
     let mut project = Project::new(2);
     project.node = project.lab.leader(1).expect("there is a leader");
@@ -115,7 +115,7 @@ fn busy_board() -> Lab {
 }
 
 #[test]
-fn a_crashed_daemon_finds_its_containers_again() {
+fn a_daemon_adopts_its_containers_after_a_crash() {
     let lab = busy_board();
     let before = lab.container_processes(1);
     for _ in 0..5 {
@@ -129,7 +129,7 @@ fn a_crashed_daemon_finds_its_containers_again() {
 }
 
 #[test]
-fn a_daemon_that_hangs_is_replaced_and_its_containers_run_on() {
+fn a_hung_daemon_is_replaced_and_its_containers_keep_running() {
     let lab = busy_board();
     let before = lab.container_processes(1);
     let own = lab.own_processes(1);

@@ -11,7 +11,7 @@ const MIB: f64 = 1_048_576.0;
 const PT_LOAD: usize = 1;
 const PT_INTERP: usize = 3;
 
-/// A figure of `/proc/<pid>/smaps_rollup`, in bytes, summed over processes.
+/// A field of `/proc/<pid>/smaps_rollup`, in bytes, summed over processes.
 pub(crate) fn memory(processes: &[u32], field: &str) -> f64 {
     let of = |pid: &u32| {
         let text =
@@ -42,7 +42,7 @@ fn written(processes: &[u32]) -> u64 {
 }
 
 #[test]
-fn an_idle_board_is_small_and_fifty_containers_add_little() {
+fn an_idle_node_uses_little_memory_and_fifty_containers_add_little() {
     let lab = Lab::with_whoami(1);
     std::thread::sleep(Duration::from_secs(5));
     let own = lab.own_processes(1);

@@ -7,7 +7,7 @@ use bramble_tests::figures;
 use crate::lab::Lab;
 
 #[test]
-fn three_boards_become_one_cluster_with_nothing_typed() {
+fn three_nodes_form_a_cluster_automatically() {
     let started = Instant::now();
     let lab = Lab::up(3);
     let took = started.elapsed().as_secs_f64();
@@ -23,17 +23,17 @@ fn three_boards_become_one_cluster_with_nothing_typed() {
 }
 
 #[test]
-fn five_boards_started_within_a_second_form_one_cluster_each_time() {
+fn five_nodes_started_within_a_second_form_one_cluster_each_time() {
     let times = figures::length("BRAMBLE_FORMATIONS", 5);
     for time in 1..=times {
-        // `lab up` returns only when every node counts all five Ready.
+        // `lab up` returns only when every node reports all five as Ready.
         drop(Lab::up(5));
         println!("cluster {time} of {times} was one");
     }
 }
 
 #[test]
-fn a_board_that_lost_power_comes_back_as_the_same_member_with_its_data() {
+fn a_node_that_lost_power_rejoins_with_its_identity_and_data() {
     let lab = Lab::with_whoami(3);
     let before = lab.docker(1, &["node", "ls", "--format", "{{.ID}} {{.Hostname}}"]);
     lab.docker(
@@ -58,7 +58,7 @@ fn a_board_that_lost_power_comes_back_as_the_same_member_with_its_data() {
 }
 
 #[test]
-fn without_a_quorum_writes_fail_at_once_reads_say_how_old_they_are_and_tasks_run_on() {
+fn without_a_quorum_writes_fail_fast_reads_report_their_age_and_tasks_keep_running() {
     let lab = Lab::with_whoami(3);
     lab.docker(
         1,

@@ -5,12 +5,12 @@ use crate::{
     lab::{Lab, both},
 };
 
-/// Creates a service that nothing has to be started for.
+/// Creates a service without tasks.
 const CREATE: &[&str] =
     &["service", "create", "--detach", "--quiet", "--replicas", "0", "--network", "host", "--name"];
 
 #[test]
-fn boards_whose_disks_are_all_full_say_so_before_fail_over_and_take_removals() {
+fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() {
     let lab = Lab::with_whoami(3);
     let disks: Vec<Disk> = (1..=3).map(|board| Disk::give(&lab, board, 160)).collect();
     lab.wait_until_whole();

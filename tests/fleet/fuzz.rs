@@ -52,7 +52,7 @@ struct Fuzzer {
 }
 
 #[test]
-fn no_damaged_body_archive_or_stream_harms_a_board() {
+fn no_malformed_body_archive_or_stream_harms_a_node() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |it| it.as_secs());
     let seed = figures::length("BRAMBLE_FUZZ_SEED", now);
     println!("tests/run fuzz --seed {seed}");
@@ -228,7 +228,7 @@ impl Fuzzer {
             let (status, mut stream) = self.open(line, headers, body.as_bytes());
             assert_eq!(status, 101, "{line}");
             for _ in 0..self.random.index(8) {
-                // Like a frame of a web socket, or the keys that detach.
+                // Imitate a WebSocket frame or the detach keys.
                 let length = self.random.pick(&[0, 1, 0x11, 125, 126, 127]);
                 let mut bytes = vec![
                     self.random.pick(&[0, 2, 0x10, 0x81, 0x82, 0x88, 0x89, 0xff]),
@@ -237,7 +237,7 @@ impl Fuzzer {
                 let count =
                     self.random.pick(&[usize::from(length) + 4, usize::from(length) + 4, 1, 3_000]);
                 bytes.extend((0..count).map(|_| self.random.draw().to_le_bytes()[0]));
-                // The node may have hung up.
+                // The node may have closed the connection.
                 drop(stream.write_all(&bytes));
             }
             drop(stream.shutdown(self.random.pick(&[
@@ -249,7 +249,7 @@ impl Fuzzer {
         }
     }
 
-    /// Sends a request. Returns the answer's status, and the connection.
+    /// Sends a request, and returns the response status and the connection.
     fn open(&self, line: &str, headers: &str, body: &[u8]) -> (u16, UnixStream) {
         let mut stream = UnixStream::connect(self.lab.socket(1)).expect("the board listens");
         stream.set_read_timeout(Some(PATIENCE)).expect("it is a time");

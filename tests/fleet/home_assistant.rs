@@ -1,5 +1,5 @@
-//! A real Home Assistant shows nodes and services, and steers them, with nothing configured there
-//! but the broker's address. `tests/run home-assistant` installs it.
+//! A real Home Assistant shows and controls nodes and services, configured with only the broker's
+//! address. `tests/run home-assistant` installs it.
 
 use std::{
     collections::BTreeMap,
@@ -48,7 +48,7 @@ impl Home {
             for line in BufReader::new(reader).lines().map_while(Result::ok) {
                 let line: Value = serde_json::from_str(&line).expect("it writes JSON");
                 let mut id = line["entity"].as_str().expect("an id").to_owned();
-                // One event may follow the other at once.
+                // Store events by type, because one may immediately follow another.
                 if let Some(kind) = line["attributes"]["event_type"].as_str() {
                     id = format!("{id}/{kind}");
                 }
@@ -69,7 +69,7 @@ impl Home {
         self.entities.lock().expect("no panic").get(entity).is_some_and(|(is, _)| is == state)
     }
 
-    /// How many entities of a device there are, by the device's name.
+    /// The number of entities of the named device.
     fn count(&self, device: &str) -> usize {
         let entities = self.entities.lock().expect("no panic");
         entities.keys().filter(|id| id.contains(&format!(".{device}_"))).count()
@@ -96,7 +96,7 @@ impl Drop for Home {
 }
 
 #[test]
-fn boards_and_services_are_seen_and_steered_in_home_assistant() {
+fn home_assistant_shows_and_controls_nodes_and_services() {
     let lab = reporting();
     let _broker = Broker::start(&lab);
     let mut home = Home::start(&lab);
@@ -128,7 +128,7 @@ fn boards_and_services_are_seen_and_steered_in_home_assistant() {
     lab.docker(1, &["create", "--name", "newer", "whoami"]);
     let newer = lab.docker(1, &["commit", "--change", "ENV VERSION=2", "newer", "whoami"]);
     lab.wait("a newer image is offered", || {
-        // Home Assistant installs nothing while the restart is still watched.
+        // Home Assistant installs nothing while the restart is still being monitored.
         let is_idle =
             home.entities.lock().expect("no panic")["update.web_image"].1["in_progress"] == false;
         is_idle && home.shows("update.web_image", "on")

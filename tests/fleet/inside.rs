@@ -29,7 +29,7 @@ fn lab_with_box() -> Lab {
 }
 
 #[test]
-fn any_board_lets_people_into_a_container_of_any_board() {
+fn a_container_is_accessible_through_any_node() {
     let lab = lab_with_box();
     for board in [1, 2] {
         let exec = |line: &str| {
@@ -64,7 +64,7 @@ fn any_board_lets_people_into_a_container_of_any_board() {
     assert_eq!(found, "text");
 }
 
-/// How much of so many bytes comes back from the container.
+/// Sends `bytes` bytes through the container, and returns the number echoed.
 fn sent_through(lab: &Lab, board: u8, bytes: usize) -> usize {
     let mut client = Command::new("docker")
         .env("DOCKER_HOST", format!("unix://{}", lab.socket(board).display()))
@@ -80,7 +80,7 @@ fn sent_through(lab: &Lab, board: u8, bytes: usize) -> usize {
     said.stdout.len()
 }
 
-/// Into the container and out again, in its own file system and in a volume.
+/// Copies files to and from the container's root file system and a volume.
 fn files_go_both_ways(lab: &Lab, board: u8) {
     let (there, back) = (lab.folder().join("in"), lab.folder().join("out"));
     fs::write(&there, "text").expect("a file");

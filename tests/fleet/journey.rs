@@ -1,4 +1,4 @@
-//! Tasks that an owner completes in the browser alone. The steps are in `tests/browser`.
+//! Tasks that an administrator completes in the browser alone. The steps are in `tests/browser`.
 
 use std::{collections::BTreeSet, fs::File, io::BufWriter, path::Path, process::Command};
 

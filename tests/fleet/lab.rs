@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::http::ask;
 
-/// How long anything may take before a test gives up on it, on a machine that has other work.
+/// The timeout for any operation, long enough for a busy host.
 const PATIENCE: Duration = Duration::from_secs(180);
 /// The poll interval, and a shorter one for measurements.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -26,26 +26,26 @@ static COUNTER: AtomicU32 = AtomicU32::new(0);
 /// A cluster of virtual nodes that is removed when the test ends.
 pub struct Lab {
     folder: PathBuf,
-    /// The network of the machine that it is connected to.
+    /// The network namespace of the host that the lab is connected to.
     machine: Option<PathBuf>,
     pub boards: u8,
-    /// What `bramble lab up` printed.
+    /// The output of `bramble lab up`.
     pub said: String,
 }
 
 impl Lab {
-    /// Starts a lab and waits until it is one cluster, as `bramble lab up` does. Nothing outside
-    /// reaches it, nor it anything.
+    /// Starts a lab and waits until it forms a cluster, as `bramble lab up` does. Its network is
+    /// isolated in both directions.
     pub fn up(boards: u8) -> Self {
         Self::new(boards, None, &[])
     }
 
-    /// The same, connected to the machine with that network.
+    /// As [`Self::up`], but connected to the host with the network namespace `machine`.
     pub fn on(machine: &Path, boards: u8) -> Self {
         Self::new(boards, Some(machine.to_owned()), &[])
     }
 
-    /// Nodes that know nothing of each other.
+    /// Starts standalone nodes.
     pub fn by_hand(boards: u8) -> Self {
         Self::new(boards, None, &["--by-hand"])
     }
@@ -64,7 +64,7 @@ impl Lab {
         lab
     }
 
-    /// A lab with the `whoami` image on its first node, known to all.
+    /// A lab with the `whoami` image loaded on its first node and visible to all nodes.
     pub fn with_whoami(boards: u8) -> Self {
         let lab = Self::up(boards);
         let archive = lab.folder.join("whoami.tar");
@@ -82,7 +82,7 @@ impl Lab {
         &self.folder
     }
 
-    /// Runs `bramble` on this lab; the test fails if it does.
+    /// Runs `bramble` against this lab, and panics if it fails.
     pub fn bramble(&self, arguments: &[&str]) -> String {
         let output = self.try_bramble(arguments);
         assert!(output.status.success(), "bramble {arguments:?}: {}", both(&output));
@@ -106,7 +106,7 @@ impl Lab {
         command.output().expect("bramble starts")
     }
 
-    /// Runs the real `docker` client against a node; the test fails if it does.
+    /// Runs the Docker CLI against a node, and panics if it fails.
     pub fn docker(&self, board: u8, arguments: &[&str]) -> String {
         let output = self.try_docker(board, arguments);
         assert!(output.status.success(), "docker {arguments:?}: {}", both(&output));
@@ -173,7 +173,7 @@ impl Lab {
         self.bramble(&["lab", "crash", &board.to_string()]);
     }
 
-    /// Asks a node's API; `None` if it does not answer with success and JSON.
+    /// Sends a GET request to a node. Returns `None` unless it succeeds with JSON.
     pub fn get(&self, board: u8, path: &str) -> Option<Value> {
         let answer = ask(&self.socket(board), "GET", path, None, Duration::from_secs(5))?;
         (answer.status == 200).then_some(answer.body)
@@ -219,7 +219,7 @@ impl Lab {
         started.elapsed()
     }
 
-    /// Waits until every node counts every node Ready and there is a leader.
+    /// Waits until every node reports all nodes as Ready and there is a leader.
     pub fn wait_until_whole(&self) {
         self.wait("all boards Ready", || {
             (1..=self.boards).all(|board| {
@@ -258,7 +258,7 @@ impl Lab {
         std::iter::once(self.keeper(board)).chain(self.daemon(board)).collect()
     }
 
-    /// The first processes of a node's containers.
+    /// The init processes of a node's containers.
     pub fn container_processes(&self, board: u8) -> Vec<u32> {
         let own = self.own_processes(board);
         children(self.keeper(board)).into_iter().filter(|pid| !own.contains(pid)).collect()
@@ -311,7 +311,7 @@ pub fn binary() -> PathBuf {
         .into()
 }
 
-/// As `bramble image whoami` does.
+/// Writes an image archive like that of `bramble image whoami`.
 fn write_small_whoami(archive: &str) {
     let program = FileContent::Copy(env!("CARGO_BIN_EXE_small-whoami").into());
     let mut image = ImageBuilder::new().file("/bramble", program, 0o755).expose("8000/tcp");

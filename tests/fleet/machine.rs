@@ -11,13 +11,13 @@ use std::{
 
 use crate::lab::{Lab, both};
 
-/// What the machine and the neighbours are called, and the neighbours' own addresses.
+/// The names of the host and its neighbours, and the neighbours' addresses.
 const MACHINE: &str = "machine";
 const NEIGHBOURS: [(&str, &str); 2] = [("internet", "192.0.2.1"), ("office", "198.51.100.1")];
 
 static COUNTER: AtomicU32 = AtomicU32::new(0);
 
-/// A machine that forwards nothing, with a neighbour at each of its two interfaces.
+/// A host with forwarding disabled, and a neighbour on each of its two interfaces.
 struct Machine {
     folder: PathBuf,
 }
@@ -64,7 +64,7 @@ impl Machine {
         self.folder.join(name)
     }
 
-    /// Runs lines of a shell on the network of the machine or of a neighbour.
+    /// Runs a shell script in the network namespace of the host or a neighbour.
     fn run(&self, name: &str, lines: &str) -> Output {
         let mut shell = Command::new("nsenter");
         shell.arg(format!("--net={}", self.network(name).display())).args(["sh", "-ec", lines]);
@@ -85,7 +85,7 @@ impl Machine {
         Lab::on(&self.network(MACHINE), boards)
     }
 
-    /// Everything about the machine's network that a lab could change.
+    /// All of the host's network state that a lab could change.
     fn state(&self) -> String {
         self.must(
             MACHINE,
@@ -110,7 +110,7 @@ fn is_out(lab: &Lab, address: &str) -> bool {
 }
 
 #[test]
-fn a_lab_is_open_to_its_machine_alone_reaches_out_and_leaves_nothing_behind() {
+fn a_lab_is_reachable_only_from_its_host_has_egress_and_cleans_up() {
     let machine = Machine::new();
     let before = machine.state();
     let lab = machine.lab(2);
@@ -143,7 +143,7 @@ fn a_lab_is_open_to_its_machine_alone_reaches_out_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn labs_on_one_machine_are_apart_and_the_last_one_puts_everything_back() {
+fn labs_on_one_host_are_isolated_and_the_last_one_restores_its_settings() {
     let machine = Machine::new();
     machine.must(
         MACHINE,

@@ -9,8 +9,8 @@ use std::{
 
 use crate::lab::{Lab, both};
 
-/// What the first page of "Node Exporter Full" asks for (rfmoz/grafana-dashboards, April 2026), and
-/// how it finds its nodes.
+/// The metrics that "Node Exporter Full" queries on its first page and to discover nodes
+/// (rfmoz/grafana-dashboards, April 2026).
 const NODE_EXPORTER_FULL: &str = r#"
 node_uname_info{nodename="board1"}
 node_pressure_cpu_waiting_seconds_total
@@ -39,8 +39,8 @@ node_time_seconds
 node_boot_time_seconds
 "#;
 
-/// What swarmprom's dashboards of nodes and services ask for (stefanprodan/swarmprom, May 2020). Left out is what
-/// dockerd alone counts of itself.
+/// The metrics that swarmprom's node and service dashboards query (stefanprodan/swarmprom, May
+/// 2020), except dockerd's internal metrics.
 const SWARMPROM: &str = r#"
 node_meta{node_id=,node_name="board1",container_label_com_docker_swarm_node_id=}
 node_load5
@@ -67,7 +67,7 @@ engine_daemon_engine_info{kernel=,os=,graphdriver=,version=}
 "#;
 
 #[test]
-fn well_known_dashboards_find_all_that_they_ask_for() {
+fn every_metric_that_popular_dashboards_query_is_exposed() {
     let lab = Lab::with_whoami(2);
     let stack = "com.docker.stack.namespace=shop";
     let service = ["service", "create", "--name", "web", "--mode", "global", "--container-label"];

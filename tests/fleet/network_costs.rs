@@ -16,9 +16,8 @@ use bramble_tests::{
 
 use crate::lab::Lab;
 
-/// Where servers listen.
 const PORT: u16 = 9000;
-/// Bytes that are sent at once: a socket takes them without waiting.
+/// The chunk size, small enough that a socket write does not block.
 const PIECE: usize = 60_000;
 
 /// A network path: client namespace, destination address and server.
@@ -32,7 +31,7 @@ pub(crate) struct Cost {
     pub(crate) connection: f64,
 }
 
-/// A server on the network of a process.
+/// A listener in the network namespace of a process.
 pub(crate) fn server_beside(process: u32) -> TcpListener {
     let network = PathBuf::from(format!("/proc/{process}/ns/net"));
     let listening = on(&network, || TcpListener::bind(("0.0.0.0", PORT)));
@@ -85,7 +84,7 @@ pub(crate) fn measure<const N: usize>(ways: [Way<'_>; N]) -> [Cost; N] {
 }
 
 #[test]
-fn a_published_port_carries_nearly_what_the_way_to_it_does() {
+fn a_published_port_nearly_matches_the_throughput_of_the_underlying_path() {
     let lab = Lab::with_whoami(2);
     lab.docker(1, &["network", "create", "--driver", "overlay", "--attachable", "back"]);
     let create = [

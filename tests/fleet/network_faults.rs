@@ -30,7 +30,7 @@ const PROGRAMS: &[&str] =
 /// A container that serves its host name.
 const WEB: &str = "hostname > /tmp/index.html; exec httpd -f -h /tmp";
 
-/// A lab whose nodes know a `busybox` image.
+/// A lab with a `busybox` image.
 pub(crate) fn with_busybox(boards: u8) -> Lab {
     load_busybox(Lab::up(boards))
 }
@@ -53,7 +53,8 @@ pub(crate) fn load_busybox(lab: Lab) -> Lab {
     lab
 }
 
-/// Creates a service that runs a line of shell. The tests wait for more than `docker` does.
+/// Creates a service that runs a shell command. Detaches, because the tests wait for stricter
+/// conditions than `docker` does.
 fn create(lab: &Lab, name: &str, options: &[&str], line: &str) {
     let service = ["service", "create", "--detach", "--name", name, "--stop-grace-period", "1s"];
     lab.docker(1, &[&service[..], options, &["busybox", "sh", "-c", line]].concat());
@@ -62,7 +63,7 @@ fn create(lab: &Lab, name: &str, options: &[&str], line: &str) {
 /// A lab with four tasks on port 8080 and a client container on each node.
 fn with_web() -> Lab {
     let lab = with_busybox(boards());
-    // Large, since tasks are told apart by their addresses: among 254 a new one gets an old one's now and then.
+    // Tests identify tasks by address, so use a large subnet: a /24 occasionally reuses addresses.
     lab.docker(1, &["network", "create", "--driver", "overlay", "--subnet=10.99.0.0/16", "back"]);
     create(&lab, "asker", &["--mode", "global", "--network", "back"], "exec sleep 9999");
     let options = ["--replicas", "4", "--network", "back", "--publish", "8080:80"];
@@ -117,7 +118,7 @@ fn addresses(lab: &Lab, board: u8, name: &'static str) -> BTreeSet<Ipv4Addr> {
     asked.join().expect("it was asked").unwrap_or_default()
 }
 
-/// Whether every node names the same four tasks, and each answers there.
+/// Whether every node resolves the same four tasks and gets a response from each.
 fn all_are_known_and_answer(lab: &Lab) -> bool {
     are_known_and_answer(lab, &(1..=lab.boards).collect::<Vec<_>>())
 }
@@ -135,7 +136,7 @@ fn are_known_and_answer(lab: &Lab, boards: &[u8]) -> bool {
         })
 }
 
-/// A container on each node that looks the others up, ten times a second.
+/// A container on each node that resolves the others ten times a second.
 struct LookUps {
     asking: Vec<Asker<io::Result<[BTreeSet<Ipv4Addr>; 2]>>>,
     /// Addresses that must not resolve, with the nodes and the time range.
@@ -150,7 +151,7 @@ impl LookUps {
         Self { asking: (1..=lab.boards).map(begin).collect(), gone: Vec::new() }
     }
 
-    /// For a moment, none of these nodes may name a task that was there `before` and is no more.
+    /// Records a short window in which these nodes must not resolve tasks removed since `before`.
     fn watch(&mut self, lab: &Lab, boards: Vec<u8>, before: &BTreeSet<Ipv4Addr>) {
         let (gone, from) = (before - &addresses(lab, boards[0], "tasks.web"), Instant::now());
         sleep(Duration::from_millis(400));
@@ -180,7 +181,7 @@ impl LookUps {
 
 /// moby/moby#53141: lookups failed for hours after a 30-second link outage.
 #[test]
-fn no_name_is_denied_while_and_after_a_cable_is_out() {
+fn no_dns_lookup_fails_during_or_after_a_link_outage() {
     let lab = with_web();
     let mut look_ups = LookUps::begin(&lab);
     for flap in 0..figures::length("BRAMBLE_NETWORK_FLAPS", 2) {
@@ -205,7 +206,7 @@ fn no_name_is_denied_while_and_after_a_cable_is_out() {
     look_ups.judge();
 }
 
-/// moby/moby#52236: names led to addresses of tasks that were gone, after rolling updates.
+/// moby/moby#52236: names resolved to the addresses of removed tasks after rolling updates.
 #[test]
 fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
     let lab = with_web();
@@ -245,9 +246,9 @@ fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
     }
 }
 
-/// moby/moby#51672: some of what containers of different nodes sent to each other was lost.
+/// moby/moby#51672: some packets between containers on different nodes were lost.
 #[test]
-fn no_packet_between_containers_of_two_boards_is_lost_or_too_large() {
+fn no_packet_between_containers_of_two_nodes_is_lost_or_too_large() {
     let lab = with_web();
     for board in 1..=3 {
         for ip in addresses(&lab, board, "tasks.web").iter().map(Ipv4Addr::to_string) {
@@ -262,7 +263,7 @@ fn no_packet_between_containers_of_two_boards_is_lost_or_too_large() {
 
 /// Some VLANs, Wi-Fi bridges and VPNs carry less than Ethernet's 1,500 bytes.
 #[test]
-fn where_the_home_carries_smaller_packets_containers_send_what_fits() {
+fn containers_adapt_to_a_smaller_lan_mtu() {
     let lab = with_busybox(2);
     for board in 1..=2 {
         let narrow =
@@ -303,7 +304,7 @@ fn where_the_home_carries_smaller_packets_containers_send_what_fits() {
 
 /// A DHCP server may change a node's address at any time.
 #[test]
-fn a_board_with_a_new_address_is_reached_again_and_restarts_nothing() {
+fn a_node_with_a_new_address_becomes_reachable_and_restarts_nothing() {
     let lab = with_web();
     let containers =
         || (1..=lab.boards).map(|board| lab.container_processes(board)).collect::<Vec<_>>();
@@ -345,7 +346,7 @@ END
 chmod +x /tmp/cgi-bin/page; exec httpd -f -h /tmp"#;
 
 #[test]
-fn a_proxy_an_application_and_a_database_answer_together_on_every_board() {
+fn a_proxy_an_application_and_a_database_serve_requests_on_every_node() {
     let lab = with_busybox(boards());
     for network in ["front", "back"] {
         lab.docker(1, &["network", "create", "--driver", "overlay", network]);
@@ -379,7 +380,7 @@ fn a_proxy_an_application_and_a_database_answer_together_on_every_board() {
 
 /// As Pi-hole and AdGuard Home do.
 #[test]
-fn a_container_serves_names_at_port_53_and_finds_services_all_the_same() {
+fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
     let lab = with_busybox(1);
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
     create(&lab, "asker", &["--network", "back", "--publish", "53:53/udp"], "exec sleep 9999");
@@ -400,7 +401,7 @@ fn a_container_serves_names_at_port_53_and_finds_services_all_the_same() {
             .recv_from(&mut [0])
             .is_ok_and(|(_, from)| client.local_addr().is_ok_and(|it| it == from))
     });
-    // As a VPN does that brings its own firewall.
+    // Simulate a VPN that installs its own firewall.
     assert!(
         in_asker(&lab, 1).args(["nft", "flush", "ruleset"]).status().is_ok_and(|it| it.success())
     );
@@ -416,7 +417,7 @@ fn a_container_serves_names_at_port_53_and_finds_services_all_the_same() {
 }
 
 #[test]
-fn a_container_reaches_nothing_by_which_its_board_is_commanded_nor_the_port_of_boards_on_any() {
+fn a_container_cannot_reach_the_local_api_or_the_peer_port_of_any_node() {
     let lab = with_web();
     let reaches = |ip: [u8; 4], port| {
         let address = (ip, port).into();

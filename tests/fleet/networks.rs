@@ -1,4 +1,4 @@
-//! Containers of different nodes reach each other by name, and a published port answers everywhere.
+//! Containers on different nodes reach each other by name, and every node serves published ports.
 
 use std::{
     collections::BTreeSet,
@@ -23,7 +23,7 @@ use crate::{
 /// The interval between requests during a measurement.
 pub(crate) const PACE: Duration = Duration::from_millis(10);
 
-/// How many nodes the tests of the network have.
+/// The number of nodes in the network tests.
 pub(crate) fn boards() -> u8 {
     figures::length("BRAMBLE_NETWORK_BOARDS", 3)
 }
@@ -33,7 +33,7 @@ pub(crate) fn port(board: u8) -> SocketAddr {
     ([10, 67, 0, board], 8080).into()
 }
 
-/// Nodes, a network, and five tasks on it that are reached at port 8080.
+/// A lab with five tasks on one network, published on port 8080.
 fn with_web() -> Lab {
     let lab = Lab::with_whoami(boards());
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
@@ -45,7 +45,7 @@ fn with_web() -> Lab {
     lab
 }
 
-/// The tasks that answer so many requests to a node's port, asked from another.
+/// Sends requests from one node to another's published port, and returns the tasks that respond.
 fn answering_to(requests: usize, lab: &Lab, from: u8, board: u8) -> BTreeSet<String> {
     let asking = on(&lab.network(from), move || {
         let answers = (0..requests).map_while(|_| fetch(port(board), Duration::from_secs(2)).ok());
@@ -58,8 +58,8 @@ fn answering(lab: &Lab, from: u8, board: u8) -> BTreeSet<String> {
     answering_to(60, lab, from, board)
 }
 
-/// Runs a program on the network of a container of a node, or of another node if it has none: on a
-/// busy machine the tasks of one that restarts may have gone elsewhere.
+/// Runs a program in a container's network namespace on a node. Falls back to another node, because
+/// on a busy host the tasks of a restarting node may have been rescheduled.
 fn in_container(lab: &Lab, board: u8, arguments: &[&str]) -> String {
     let boards = [board].into_iter().chain(1..=lab.boards);
     let process = boards.flat_map(|board| lab.container_processes(board)).next();
@@ -70,7 +70,7 @@ fn in_container(lab: &Lab, board: u8, arguments: &[&str]) -> String {
 }
 
 #[test]
-fn a_published_port_answers_on_every_board_from_all_tasks_in_turn() {
+fn a_published_port_on_every_node_balances_across_all_tasks() {
     let lab = with_web();
     for board in 1..=lab.boards {
         let from = board % 3 + 1;
@@ -78,7 +78,7 @@ fn a_published_port_answers_on_every_board_from_all_tasks_in_turn() {
             (0..12).all(|_| answering_to(5, &lab, from, board).len() == 5)
         });
     }
-    // A node that runs none of them answers too.
+    // A node without any of the tasks also responds.
     lab.docker(
         1,
         &["service", "update", "--quiet", "--constraint-add", "node.hostname==board2", "web"],
@@ -91,7 +91,7 @@ fn a_published_port_answers_on_every_board_from_all_tasks_in_turn() {
 }
 
 #[test]
-fn a_board_that_leaves_without_a_word_takes_no_connection_along_for_long() {
+fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
     let lab = with_web();
     lab.wait("all five tasks answer", || answering(&lab, 1, 1).len() == 5);
     let leader = lab.leader(1).expect("there is a leader");
@@ -117,7 +117,7 @@ fn a_board_that_leaves_without_a_word_takes_no_connection_along_for_long() {
 }
 
 #[test]
-fn the_shared_address_answers_again_when_the_board_that_has_it_is_lost() {
+fn the_floating_ip_fails_over_when_its_node_is_lost() {
     let lab = with_web();
     lab.bramble(&["cluster", "update", "--shared-address", "10.67.0.50"]);
     let has_it = |board: &u8| {
@@ -136,7 +136,7 @@ fn the_shared_address_answers_again_when_the_board_that_has_it_is_lost() {
 }
 
 #[test]
-fn a_connection_outlives_the_daemons_of_both_boards_that_it_passes() {
+fn a_connection_outlives_the_daemons_of_both_nodes_on_its_path() {
     let lab = Lab::with_whoami(2);
     let create = ["service", "create", "--detach", "--name", "web", "--publish", "8080:9000"];
     let place = ["--mode", "global", "--constraint", "node.hostname==board2", "whoami"];
@@ -163,7 +163,7 @@ fn a_connection_outlives_the_daemons_of_both_boards_that_it_passes() {
 }
 
 #[test]
-fn containers_find_services_by_name_and_what_has_changed_is_known_at_once() {
+fn containers_resolve_services_and_see_changes_immediately() {
     let lab = with_web();
     let ask = |name: &str| in_container(&lab, 1, &["busybox", "nslookup", name, "127.0.0.11"]);
     lab.wait("the service has an address", || ask("web").contains("Address: 10."));
@@ -177,7 +177,7 @@ fn containers_find_services_by_name_and_what_has_changed_is_known_at_once() {
 
     lab.docker(1, &["service", "scale", "--detach", "web=3"]);
     lab.wait("one is left on each board", || ask("tasks.web").matches("Address: 10.").count() == 3);
-    // The next daemon answers, and nobody's network was touched.
+    // The restarted daemon responds, and container networks are unchanged.
     lab.crash(1);
     lab.wait("names are answered again", || ask("web").contains("Address: 10."));
     lab.docker(1, &["service", "rm", "web"]);
@@ -187,7 +187,7 @@ fn containers_find_services_by_name_and_what_has_changed_is_known_at_once() {
 }
 
 #[test]
-fn a_service_that_is_gone_leaves_nothing_of_its_network_whenever_a_daemon_is_killed() {
+fn a_removed_service_leaks_no_network_state_whenever_a_daemon_is_killed() {
     let lab = Lab::with_whoami(2);
     let look = |board| {
         let mut all = String::new();

@@ -24,7 +24,7 @@ fn status(output: &Output) -> String {
 }
 
 #[test]
-fn whoever_knows_the_password_gets_an_access_by_the_page() {
+fn the_dashboard_issues_client_credentials_for_the_admin_password() {
     let lab = Lab::up(3);
     lab.wait("the page is there", || status(&ask(&lab, 3, "/", &[])) == "200");
     let choice = "password=open sesame&again=open sesame";
@@ -54,7 +54,7 @@ fn whoever_knows_the_password_gets_an_access_by_the_page() {
 }
 
 #[test]
-fn open_connections_keep_nobody_out() {
+fn open_connections_do_not_block_clients() {
     let lab = Lab::up(2);
     let socket = lab.socket(1);
     let connect = || UnixStream::connect(&socket).expect("the board listens");

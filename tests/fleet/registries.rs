@@ -1,4 +1,4 @@
-//! Images from a registry, Debian's own, beside the nodes.
+//! Image pulls from Debian's registry, running beside the nodes.
 
 use std::{
     fs::{self, File},
@@ -40,7 +40,7 @@ impl Registry {
         Self { folder, servers }
     }
 
-    /// Puts the image of the built-in service into it.
+    /// Pushes the built-in service's image.
     fn fill(&self, lab: &Lab, name: &str) {
         let archive = self.folder.join("whoami.tar");
         lab.bramble(&["image", "whoami", "--output", archive.to_str().expect("a path")]);
@@ -86,7 +86,7 @@ fn log(folder: &Path, board: u8) -> PathBuf {
 }
 
 #[test]
-fn an_image_is_pulled_and_a_service_brings_it_to_all_boards_by_one_copy() {
+fn an_image_is_pulled_and_a_service_distributes_it_to_all_nodes_with_one_download() {
     let lab = Lab::up(3);
     let registry = Registry::start(&lab);
     registry.fill(&lab, "127.0.0.1:5001/whoami:1");

@@ -1,4 +1,4 @@
-//! Images go in and out of the cluster's own registry, by whichever node.
+//! Pushes to and pulls from the cluster's built-in registry, through any node.
 
 use std::{fs, process::Command};
 
@@ -25,7 +25,7 @@ fn skopeo(computer: &Computer, access: &str, arguments: &[&str]) -> Result<Strin
 
 /// Three nodes, and clients with push, pull-only and no access.
 #[test]
-fn what_is_pushed_to_one_board_runs_on_all_and_comes_out_of_each() {
+fn an_image_pushed_to_one_node_runs_on_all_and_can_be_pulled_from_each() {
     let lab = Lab::with_whoami(3);
     lab.docker(1, &["tag", "whoami", "localhost:5000/team/web:1"]);
     let pushed = lab.docker(1, &["push", "localhost:5000/team/web:1"]);

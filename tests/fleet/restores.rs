@@ -1,4 +1,4 @@
-//! A restore takes effect whole or not at all.
+//! Restores are atomic.
 
 use crate::{
     disk_volumes::LoopDisk,

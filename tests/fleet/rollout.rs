@@ -1,4 +1,4 @@
-//! Tasks are replaced, started in numbers, and changed.
+//! Task replacement, scaling and updates.
 
 use std::{process::Command, time::Instant};
 
@@ -15,7 +15,7 @@ fn a_killed_container_is_replaced() {
         lab.wait("the task runs", || {
             lab.running(1, "web").len() == 1 && lab.container_processes(1).len() == 1
         });
-        // A good run first, so that the next restart is a first one again.
+        // Let the task run long enough to reset the restart backoff.
         std::thread::sleep(std::time::Duration::from_secs(11));
         let before = lab.container_processes(1);
         let killed = Instant::now();
@@ -36,13 +36,13 @@ fn a_killed_container_is_replaced() {
 }
 
 #[test]
-fn fifty_replicas_run_on_one_board_and_are_updated_one_by_one() {
+fn fifty_replicas_run_on_one_node_and_are_updated_one_by_one() {
     let lab = Lab::with_whoami(1);
     let create = ["service", "create", "--detach", "--quiet", "--name", "many", "--replicas", "50"];
     let updates = ["--update-parallelism=1", "--update-delay=0s", "--update-monitor=0s"];
     let asked = Instant::now();
     lab.docker(1, &[&create[..], &updates[..], &["whoami"]].concat());
-    // The list of tasks, a hundred times a second, would take a tenth of the CPUs.
+    // Listing the tasks a hundred times a second would use a tenth of the CPU time.
     let counted = || lab.get(1, "/services?status=true").unwrap_or_default();
     lab.wait("fifty tasks run", || counted()[0]["ServiceStatus"]["RunningTasks"] == 50);
     let what = "start-50";
@@ -73,7 +73,7 @@ fn fifty_replicas_run_on_one_board_and_are_updated_one_by_one() {
 }
 
 #[test]
-fn a_failed_update_rolls_back_by_itself() {
+fn a_failed_update_rolls_back_automatically() {
     let lab = Lab::with_whoami(1);
     lab.docker(
         1,
@@ -111,7 +111,7 @@ fn a_failed_update_rolls_back_by_itself() {
 }
 
 #[test]
-fn a_drained_board_becomes_empty_and_takes_tasks_again() {
+fn a_drained_node_becomes_empty_and_takes_tasks_again() {
     let lab = Lab::with_whoami(3);
     lab.docker(
         1,
@@ -138,7 +138,7 @@ fn a_drained_board_becomes_empty_and_takes_tasks_again() {
 }
 
 #[test]
-fn a_board_without_the_image_fetches_it_from_one_that_has_it() {
+fn a_node_without_the_image_fetches_it_from_one_that_has_it() {
     let lab = Lab::with_whoami(2);
     lab.docker(
         1,

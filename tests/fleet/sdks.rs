@@ -5,13 +5,13 @@ use std::{env, fs, path::PathBuf, process::Command};
 use crate::{lab::both, network_faults::with_busybox};
 
 #[test]
-fn dockers_sdks_for_python_find_what_they_expect() {
+fn dockers_python_sdks_are_compatible() {
     let lab = with_busybox(1);
     lab.configure(1, |text| text + "\n[images]\nmirrors = ['http://127.0.0.1:5999']\n");
     lab.wait_until_whole();
     let packages = env::var_os("BRAMBLE_SDKS");
     let packages: PathBuf = packages.expect("BRAMBLE_SDKS: use `tests/run fleet`").into();
-    // The tests take the conftest.py that lies beside them.
+    // The tests load the conftest.py in their own directory.
     let folder = lab.folder().join("tests");
     let copy = |from: PathBuf| {
         let copied = Command::new("cp").arg("-rT").arg(from).arg(&folder).status();
@@ -20,7 +20,7 @@ fn dockers_sdks_for_python_find_what_they_expect() {
     copy(packages.join("tests"));
     fs::rename(folder.join("conftest.py"), folder.join("theirs.py")).expect("it is there");
     copy(concat!(env!("CARGO_MANIFEST_DIR"), "/sdks").into());
-    // On the node's network, whose 127.0.0.1 has the ports.
+    // Use the node's network namespace, where the ports are published on 127.0.0.1.
     let mut python = lab.on_board(1, "python3");
     python.args(["-m", "pytest", "-q", "--tb=short", "--durations=5", "-p", "no:cacheprovider"]);
     python.args(["-o", "asyncio_mode=auto", "--rootdir", ".", "tests"]).current_dir(lab.folder());

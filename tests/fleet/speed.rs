@@ -29,7 +29,7 @@ use crate::{
 const SERVICES: usize = 200;
 const TASKS: usize = 1_000;
 const FOLLOWERS: usize = 200;
-/// Room for such a list.
+/// The buffer size for a list response.
 const ANSWER_BYTES: usize = 1 << 20;
 const MIB: f64 = 1_048_576.0;
 
@@ -122,7 +122,7 @@ fn two_hundred_services_are_listed_within_milliseconds() {
 }
 
 #[test]
-fn two_hundred_who_follow_logs_cost_little_memory() {
+fn two_hundred_log_followers_use_little_memory() {
     let lab = with_busybox(1);
     let talk = ["busybox", "sh", "-c", "while true; do echo a line; sleep 1; done"];
     lab.docker(1, &[&["run", "--detach", "--name", "talker"], &talk[..]].concat());
@@ -158,7 +158,7 @@ fn ticks(process: u32) -> f64 {
 }
 
 #[test]
-fn twenty_open_dashboards_cost_a_board_little() {
+fn twenty_open_dashboards_cost_a_node_little() {
     let lab = with_busybox(3);
     lab.docker(
         1,

@@ -24,7 +24,7 @@ secrets: {{{second}: {{file: conf/good}}}}",
 }
 
 #[test]
-fn a_failed_deployment_is_undone_whole_and_later_rollbacks_skip_it() {
+fn a_failed_deployment_is_fully_undone_and_later_rollbacks_skip_it() {
     let mut project = Project::new(3);
     let leader = project.lab.leader(1).unwrap();
     project.node = leader % 3 + 1;

@@ -1,4 +1,4 @@
-//! Whole applications by `docker stack`, and secrets that no disk ever sees.
+//! Applications deployed with `docker stack`, and secrets that never reach a disk in plain text.
 
 use std::{
     fs,
@@ -41,7 +41,7 @@ configs: {site: {file: ./site.conf, template_driver: golang}}
 const FIRST: &str = "correct horse battery staple";
 const SECOND: &str = "Tr0ub4dor&3 and his brother";
 
-/// The root directories of the containers of the nodes.
+/// The root directories of the nodes' containers.
 fn roots(lab: &Lab) -> Vec<PathBuf> {
     let processes = (1..=lab.boards).flat_map(|board| lab.container_processes(board));
     processes.map(|process| PathBuf::from(format!("/proc/{process}/root"))).collect()
@@ -51,14 +51,14 @@ fn read(root: &Path, path: &str) -> String {
     fs::read_to_string(root.join(path)).unwrap_or_default()
 }
 
-/// The files below a directory that have a text in them.
+/// The files below a directory that contain `text`.
 fn with_text(folder: &Path, text: &str) -> String {
     let mut grep = Command::new("grep");
     let output = grep.args(["-rlF", "--", text]).arg(folder).output().expect("grep starts");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Whether a process was started with a text among its arguments or variables.
+/// Whether any process has `text` in its arguments or environment.
 fn is_told_a_process(text: &str) -> bool {
     let has_text = |file: PathBuf| {
         let told = fs::read(file).unwrap_or_default();
@@ -160,7 +160,7 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
 }
 
 #[test]
-fn a_service_that_reloads_gets_a_new_secret_by_a_signal_and_runs_on() {
+fn a_service_reloads_a_new_secret_on_a_signal_without_restarting() {
     let lab = with_busybox(1);
     let file = lab.folder().join("password.txt");
     let secret = |verb: &str, content: &str| {

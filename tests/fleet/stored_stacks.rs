@@ -1,4 +1,4 @@
-//! The cluster stores stacks, and deploys each one whole or not at all.
+//! The cluster stores stacks, and deploys each one atomically.
 
 use serde_json::{Value, json};
 

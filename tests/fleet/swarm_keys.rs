@@ -7,7 +7,7 @@ use std::{
 
 use crate::lab::{Lab, both};
 
-/// Types a key for `docker swarm unlock`.
+/// Runs `docker swarm unlock` with a key on standard input.
 pub(crate) fn unlock(lab: &Lab, board: u8, key: &str) -> Output {
     let mut docker = Command::new("docker")
         .env("DOCKER_HOST", lab.docker_host(board))
@@ -64,7 +64,7 @@ fn the_certificate_authority_is_replaced_while_everything_runs() {
 }
 
 #[test]
-fn a_locked_manager_waits_for_its_key_and_its_containers_go_on() {
+fn a_locked_manager_waits_for_its_key_and_its_containers_keep_running() {
     let lab = Lab::with_whoami(1);
     let create = ["service", "create", "--quiet", "--name", "web", "whoami"];
     lab.docker(1, &create);
@@ -107,12 +107,12 @@ fn a_locked_manager_waits_for_its_key_and_its_containers_go_on() {
 }
 
 #[test]
-fn a_board_that_was_removed_commands_nobody_and_what_it_knew_is_replaced() {
+fn a_removed_node_cannot_change_the_cluster_and_the_keys_it_held_are_rotated() {
     let lab = Lab::with_whoami(4);
     let nodes = lab.docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"]);
     let worker = nodes.lines().find_map(|it| it.strip_suffix(' ')).expect("three of four vote");
     let worker: u8 = worker.trim_start_matches("board").parse().expect("a number");
-    // A manager that follows, and so knows all secrets of the cluster.
+    // Pick a follower: as a manager, it holds all of the cluster's secrets.
     let is_follower = |it: &u8| *it != worker && *it != 1 && lab.leader(1) != Some(*it);
     let removed = (1..=4).find(is_follower).expect("one of two follows");
     let name = format!("board{removed}");

@@ -1,4 +1,4 @@
-//! Nodes report to a real broker, which comes and goes. Needs mosquitto and its clients.
+//! Nodes report to a real MQTT broker across its restarts. Needs mosquitto and its clients.
 
 use std::{
     fs,
@@ -39,7 +39,7 @@ impl Drop for Broker {
     }
 }
 
-/// Everything published from now on, `topic payload` a line.
+/// Collects the messages published from now on, as `topic payload` lines.
 struct Listener {
     process: Child,
     lines: Arc<Mutex<Vec<String>>>,
@@ -81,7 +81,7 @@ impl Drop for Listener {
     }
 }
 
-/// Three nodes that report to [`Broker`], and may be commanded there.
+/// Three nodes that report to [`Broker`] and accept commands from it.
 pub fn reporting() -> Lab {
     let lab = Lab::with_whoami(3);
     for board in 1..=3_u8 {
@@ -94,7 +94,7 @@ pub fn reporting() -> Lab {
 }
 
 #[test]
-fn boards_report_to_a_broker_that_comes_and_goes() {
+fn nodes_report_to_a_broker_across_its_restarts() {
     let lab = reporting();
     let broker = Broker::start(&lab);
     std::thread::sleep(std::time::Duration::from_millis(500));
@@ -163,13 +163,13 @@ fn boards_report_to_a_broker_that_comes_and_goes() {
     drop(broker);
 }
 
-/// Debian's mosquitto, in the place of its makers' image.
+/// Debian's mosquitto, in place of the official image.
 const MOSQUITTO: &str = r"mkdir -p -m 1777 root/bin root/tmp && cp /bin/busybox /usr/sbin/mosquitto /usr/bin/mosquitto_passwd root/bin &&
     ln -s busybox root/bin/sh && cp --parents $(ldd root/bin/mosquitto* | grep -o '\s/[^ ]*' | sort -u) root &&
     tar -c -C root . | docker import - eclipse-mosquitto:2";
 
 #[test]
-fn the_cluster_runs_a_broker_of_its_own_and_a_newer_image_is_installed_by_it() {
+fn the_cluster_runs_a_builtin_broker_and_installs_a_newer_image_through_it() {
     let lab = Lab::up(2);
     let mut shell = lab.on_board(1, "sh");
     shell.args(["-c", MOSQUITTO]).current_dir(lab.folder()).env("DOCKER_HOST", lab.docker_host(1));

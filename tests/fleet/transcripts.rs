@@ -1,13 +1,14 @@
 //! Tutorials' commands, each with what it prints: `tests/transcripts/*.txt`.
 //!
 //! ```text
-//! # What is on this line is for the reader.
+//! # A comment.
 //! pi2$ docker swarm join --token BRMTKN-1-… 10.67.0.1:7420
 //! This node joined a swarm as a worker.
 //! ```
-//! The prompt names the board; `$` alone is the first. A line `...` stands for any lines, `<any>` for
-//! a word. Outputs are compared up to ids, tokens, addresses, times and the width of columns. What a command
-//! before printed is used by those after it, as a person would copy it. They begin in a copy of `files`.
+//! The prompt names the node; `$` alone is the first. A line `...` matches any lines, and `<any>`
+//! matches a word. Comparisons ignore IDs, tokens, addresses, times and column widths. Values
+//! printed by one command are substituted into later ones, as a user would copy them. Commands
+//! start in a copy of `files`.
 
 mod guides;
 
@@ -43,7 +44,7 @@ fn a_first_swarm_replaces_a_killed_container() {
 }
 
 #[test]
-fn three_tiers_run_by_hand_and_as_a_stack() {
+fn three_tiers_run_as_separate_services_and_as_a_stack() {
     retype("three-tiers.txt");
 }
 
@@ -53,12 +54,12 @@ fn managers_and_workers_join_leave_and_share_a_service() {
 }
 
 #[test]
-fn two_pis_answer_for_each_other() {
+fn two_pis_route_to_each_other() {
     retype("whoami-on-two-pis.txt");
 }
 
 #[test]
-fn an_image_built_on_one_board_runs_on_all() {
+fn an_image_built_on_one_node_runs_on_all() {
     retype("high-availability.txt");
 }
 
@@ -73,7 +74,7 @@ fn compose_builds_and_runs_an_application() {
 }
 
 #[test]
-fn a_blog_runs_by_compose_and_as_a_stack() {
+fn a_blog_runs_with_compose_and_as_a_stack() {
     retype("a-blog.txt");
 }
 
@@ -83,7 +84,7 @@ fn retype(name: &str) {
     let mut folder = lab.folder().join("files");
     let copied = Command::new("cp").arg("-r").arg(transcripts.join("files")).arg(&folder).status();
     assert!(copied.is_ok_and(|status| status.success()));
-    // As on a terminal, where it draws no progress.
+    // Hide curl's progress meter, as on a terminal.
     fs::write(lab.folder().join(".curlrc"), "silent\nshow-error\nmax-time = 20\n").expect("a file");
     let mut known = BTreeMap::new();
     for step in steps(&fs::read_to_string(transcripts.join(name)).expect("a transcript")) {
@@ -181,7 +182,7 @@ fn words(line: &str) -> Vec<String> {
 }
 
 fn is_like(expected: &str, printed: &str) -> bool {
-    // One short id of fifty has no digit.
+    // One in fifty short IDs has no digit.
     let is_id = || {
         printed.len() == expected.len() && bare(printed).bytes().all(|it| it.is_ascii_lowercase())
     };

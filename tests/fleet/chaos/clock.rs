@@ -11,10 +11,11 @@ use std::{
     process::Command,
 };
 
-/// Whether the instructions below are this machine's.
+/// Whether the machine code below matches the host's architecture.
 pub(super) const CAN_BE_SET: bool = cfg!(target_arch = "x86_64");
 
-/// `clock_gettime` by a system call; to the seconds of `CLOCK_REALTIME` it adds the eight bytes that follow.
+/// Makes the `clock_gettime` system call. For `CLOCK_REALTIME`, adds the eight-byte offset stored
+/// after the code to the seconds.
 const CODE: [u8; 24] = [
     0xb8, 228, 0, 0, 0, 0x0f, 0x05, // mov eax, 228; syscall
     0x85, 0xff, 0x75, 10, // test edi, edi; jnz to the end
@@ -67,7 +68,7 @@ fn place_of_function(vdso: &[u8]) -> io::Result<u64> {
 
 #[cfg(target_arch = "x86_64")]
 #[test]
-fn a_board_tells_the_wrong_time_that_it_was_given() {
+fn a_node_reports_the_skewed_time() {
     let lab = crate::lab::Lab::up(1);
     let year = |ahead| {
         set(lab.daemon(1).expect("a daemon"), ahead).expect("its clock is set");

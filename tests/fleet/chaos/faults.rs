@@ -15,9 +15,9 @@ use crate::{disks::Disk, lab::Lab};
 /// A temporary fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// Its cable is pulled.
+    /// The node's link goes down.
     Cut,
-    /// Its cable is loose.
+    /// Its link flaps.
     Flap,
     /// It loses power.
     Kill,
@@ -27,11 +27,11 @@ enum Kind {
     Stop,
     /// It is partitioned from the next node.
     Deafen,
-    /// Its disk fills within a moment.
+    /// Its disk fills up quickly.
     Fill,
     /// Its disk stalls repeatedly, each time for this long.
     Slow(Duration),
-    /// Its clock jumps by so many seconds.
+    /// Its clock jumps by this many seconds.
     Clock(i64),
 }
 
@@ -46,7 +46,7 @@ enum Victims {
     All,
 }
 
-/// Faults that begin together, and the quiet after them.
+/// Simultaneous faults, and the pause that follows them.
 #[derive(Debug)]
 pub(super) struct Blow {
     faults: Vec<Fault>,
@@ -101,7 +101,7 @@ pub(super) fn make_good(lab: &Lab, disks: &[Disk]) {
     }
 }
 
-/// Gives a node an empty disk: it comes back as a new one, and its old self is removed.
+/// Wipes a node's disk. It rejoins with a new identity, and its old membership is removed.
 pub(super) fn replace_card(random: &mut Random, lab: &Lab, disks: &[Disk]) {
     let disk = &disks[random.index(disks.len())];
     let (board, witness) = (disk.board(), disk.board() % lab.boards + 1);
@@ -201,7 +201,7 @@ impl Fault {
                 signal("-CONT", &daemons);
             }
             Kind::Clock(ahead) => {
-                // Another fault may have ended the daemon.
+                // Another fault may have killed the daemon.
                 let set = |ahead| daemons.iter().for_each(|it| drop(clock::set(*it, ahead)));
                 set(ahead);
                 sleep(self.lasts);
@@ -236,7 +236,7 @@ impl Fault {
     }
 }
 
-/// The nodes that vote, as one of them sees it.
+/// The voters, as one node reports them.
 fn managers(lab: &Lab, board: u8) -> Option<Vec<u8>> {
     let nodes = lab.get(board, "/nodes")?;
     let managers = nodes.as_array()?.iter().filter(|node| !node["ManagerStatus"].is_null());

@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-/// The label that has the marks.
+/// The label that stores the marks.
 const LABEL: &str = "marks";
-/// Marks that a label has room for: 4,096 bytes.
+/// The number of marks that fit in a label of 4,096 bytes.
 pub(super) const MARKS_MAX: usize = 550;
 
 /// A change's outcome as seen by its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     Acknowledged,
-    /// It must not have been made.
+    /// The change must not have been applied.
     Refused,
-    /// It may have been made, or not.
+    /// The change may or may not have been applied.
     Unknown,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Seen {
     pub wanted: Wanted,
 }
 
-/// By their names.
+/// Services by name.
 pub(super) type Services = BTreeMap<String, Seen>;
 
 /// The effect of a change, if applied.
@@ -61,7 +61,7 @@ struct Known {
 pub(super) struct Ledger {
     services: BTreeMap<String, Known>,
     last: u64,
-    /// How many changes were acknowledged, refused, and neither.
+    /// The counts of acknowledged, refused and unknown outcomes.
     pub told: [u64; 3],
 }
 
@@ -123,7 +123,7 @@ impl Ledger {
         }
     }
 
-    /// Services that are there for certain: name, id, and how many changes were tried.
+    /// The name, ID and number of attempted changes of each service that is known to exist.
     pub(super) fn present(&self) -> Vec<(String, String, usize)> {
         let present = self.services.iter().filter(|(_, known)| known.is_present());
         present.map(|(name, it)| (name.clone(), it.id.clone(), it.changes.len())).collect()
@@ -198,7 +198,7 @@ impl Known {
 }
 
 impl Promises {
-    /// Leaves out services whose removal has begun since.
+    /// Excludes services whose removal has started in the meantime.
     pub(super) fn still_good(mut self, ledger: &Ledger) -> Self {
         let is_present = |name: &String| ledger.services.get(name).is_some_and(Known::is_present);
         self.made.retain(|(name, _)| is_present(name));
@@ -223,7 +223,7 @@ impl Promises {
     }
 }
 
-/// The services of a node's answer.
+/// Parses the services in a node's response.
 pub(super) fn services(answer: &Value) -> Option<Services> {
     answer.as_array()?.iter().map(service).collect()
 }
@@ -245,7 +245,7 @@ fn service(answer: &Value) -> Option<(String, Seen)> {
     Some((spec["Name"].as_str()?.to_owned(), seen))
 }
 
-/// The specification of a service in which these changes were made.
+/// The spec of a service with these changes applied.
 pub(super) fn specification(name: &str, marks: &[u64], wanted: Wanted) -> Value {
     let marks: String = marks.iter().map(|mark| format!("{mark},")).collect();
     json!({
@@ -276,7 +276,7 @@ mod tests {
         services(&answer).expect("it is understood")
     }
 
-    /// A service of one replica, with a change to two that ended so.
+    /// A ledger in which scaling a service from one replica to two had this outcome.
     fn ledger(outcome: Outcome) -> Ledger {
         let mut ledger = Ledger::default();
         let name = ledger.begin_creation(1);
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_is_there_once_and_what_was_refused_is_not() {
+    fn acknowledged_changes_must_appear_once_and_refused_ones_never() {
         let complaints = |outcome, services| ledger(outcome).settle(&services).join("; ");
         assert_eq!(complaints(Outcome::Acknowledged, seen(&[2], 2)), "");
         assert_eq!(complaints(Outcome::Unknown, seen(&[2], 2)), "");
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_service_stays_away() {
+    fn a_removed_service_must_not_reappear() {
         let mut ledger = ledger(Outcome::Acknowledged);
         ledger.begin_removal("chaos-1");
         assert!(ledger.promises().broken_by(&Services::new()).is_empty(), "it may be gone already");

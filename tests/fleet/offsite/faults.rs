@@ -1,4 +1,4 @@
-//! Damage, interruptions and lost nodes. `tests/run offsite` runs these.
+//! Corruption, interruptions and lost nodes. `tests/run offsite` runs these.
 
 mod rest;
 
@@ -14,7 +14,7 @@ const DATABASE: &str = "bramble service create --name db --mount src=rows,dst=/d
     --entrypoint sh shop -c 'touch /db/rows; sleep 1d'";
 
 #[test]
-fn damage_changes_nothing_and_an_interrupted_restore_can_be_repeated() {
+fn corruption_changes_nothing_and_an_interrupted_restore_can_be_repeated() {
     let disk = tempfile::tempdir().unwrap();
     let old = Site::new(2, disk.path());
     let expected = deploy_shop(&old);

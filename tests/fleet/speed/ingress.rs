@@ -22,7 +22,7 @@ const REQUEST_TIMEOUT: &str = "0.35";
 const REQUESTS: usize = 80;
 
 #[test]
-fn https_answers_again_after_a_node_is_lost() {
+fn https_recovers_after_a_node_is_lost() {
     let home = Home::new(3);
     let lab = &home.project.lab;
     home.create("photos", ROUTE);

@@ -22,7 +22,7 @@ use crate::{
 const SERVICES: usize = 50;
 
 #[test]
-fn among_two_hundred_tasks_a_new_one_changes_its_own_elements_on_every_board_at_once() {
+fn among_two_hundred_tasks_a_new_one_promptly_updates_its_own_elements_on_every_node() {
     let lab = with_busybox(5);
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
     for number in 0..SERVICES {
@@ -82,7 +82,7 @@ fn among_two_hundred_tasks_a_new_one_changes_its_own_elements_on_every_board_at_
     figures::tell(what, times[(times.len() * 99).div_ceil(100) - 1], "ms");
 }
 
-/// Kills a task. Returns when its successor started, and that one's address.
+/// Kills a task, and returns the start time and address of its replacement.
 fn replace_a_task(lab: &Lab, service: &str) -> (Timestamp, String) {
     let first = || {
         let ps = [
@@ -110,7 +110,7 @@ fn replace_a_task(lab: &Lab, service: &str) -> (Timestamp, String) {
 }
 
 #[test]
-fn a_published_port_takes_more_connections_and_less_processor_than_dockers() {
+fn a_published_port_handles_more_connections_with_less_cpu_than_dockers() {
     let lab = with_busybox(2);
     let computer = Computer::beside(&lab);
     let dockerd = Dockerd::on(&computer);

@@ -44,7 +44,7 @@ impl<S: Read + Write> Writer<S> {
         answer
     }
 
-    /// How long one of a hundred changes of a label takes.
+    /// The mean latency of a hundred label updates.
     fn write(&mut self) -> Duration {
         let began = Instant::now();
         for value in 0..100 {
@@ -141,9 +141,9 @@ impl Drop for Etcd {
     }
 }
 
-/// Both by HTTP and JSON, at the leader of three. etcd's members speak without TLS.
+/// Both use HTTP and JSON against the leader of three nodes. etcd's peers do not use TLS.
 #[test]
-fn a_write_is_level_with_one_of_etcd() {
+fn write_latency_is_comparable_to_etcd() {
     let lab = Lab::with_whoami(3);
     let _members = [1, 2, 3].map(|board| Etcd::on(&lab, board));
     let leading = || (1..=3).find_map(|board| Etcd::leading(&lab, board));
