@@ -12,14 +12,14 @@ use std::{
 
 use crate::{code_lines, for_each_source, relative, root};
 
-/// A path from the crate's root, to a file (`[]` is the root itself) or to what it defines.
+/// The path from the crate root to a module (`[]` is the root itself) or an item.
 type Name = Vec<String>;
 
-/// Each file of a crate, and what it names by `use` or in full.
+/// Each file of a crate, and the names that it imports or uses by full path.
 type Files = BTreeMap<Name, BTreeSet<Name>>;
 
 #[test]
-fn no_file_imports_one_that_imports_it() {
+fn no_import_cycle_exists_between_files() {
     let mut circles = BTreeSet::new();
     for entry in fs::read_dir(root().join("firmware")).expect("firmware/ is there") {
         let folder = entry.expect("an entry").path();

@@ -1,11 +1,11 @@
-//! A stand-in for a Raspberry Pi's boot firmware, for machines that have none: emulators and tests.
+//! A stub of the Raspberry Pi's boot firmware, for emulators and tests.
 //!
-//! It reads a card's image as the firmware does: the partition table, `autoboot.txt` on the first
-//! partition, then `config.txt`, `cmdline.txt`, kernel and initramfs of the slot that is chosen. It
-//! keeps what the firmware keeps between two boots: the one-shot flag.
+//! It reads a disk image as the firmware does: the partition table, `autoboot.txt` on the first
+//! partition, then `config.txt`, `cmdline.txt`, kernel and initramfs of the selected slot. Like the
+//! firmware, it preserves the boot-once flag across a reboot.
 //!
-//! A guest sets the flag through the card, for an emulator has no mailbox: the firmware leaves an
-//! offer in a sector of the gap before the first partition, and the guest replaces it by a request.
+//! An emulator has no mailbox, so a guest sets the flag through the card. The stub advertises
+//! support in a sector before the first partition, and the guest overwrites it with a request.
 
 mod config;
 mod image;
@@ -24,10 +24,10 @@ use serde::{Deserialize, Serialize};
 pub use config::Config;
 use image::Image;
 
-/// Why a machine starts.
+/// The reset reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reset {
-    /// The power came back: the flag is lost.
+    /// A power cycle, which clears the boot-once flag.
     Power,
     /// The kernel rebooted.
     Reboot,
@@ -42,11 +42,11 @@ pub struct Boot {
     pub kernel: PathBuf,
     /// The initramfs' file.
     pub initramfs: Option<PathBuf>,
-    /// The kernel's command line; `bramble.slot=` says where it came from.
+    /// The kernel command line; `bramble.slot=` identifies the slot that it came from.
     pub cmdline: String,
     /// The slot.
     pub slot: Slot,
-    /// Whether the flag chose it.
+    /// Whether the boot-once flag selected the slot.
     pub is_trial: bool,
     /// The watchdog timeout in seconds.
     pub watchdog_seconds: Option<u32>,
@@ -65,25 +65,25 @@ pub struct FakeFirmware {
     image: PathBuf,
     memory: PathBuf,
     has_flag: bool,
-    /// The sections of `config.txt` that count, such as `pi3`.
+    /// The model filter for sections of `config.txt`, such as `pi3`.
     model: String,
 }
 
 impl FakeFirmware {
-    /// The firmware of the machine whose card is `image`; it has the flag.
+    /// Firmware that boots `image` and supports the boot-once flag.
     pub fn new(image: &Path) -> Self {
         let mut memory = image.to_owned();
         memory.as_mut_os_string().push(".firmware");
         Self { image: image.to_owned(), memory, has_flag: true, model: "qemu".to_owned() }
     }
 
-    /// Without the flag, as an old firmware.
+    /// Disables the boot-once flag, as on old firmware.
     pub fn without_flag(mut self) -> Self {
         self.has_flag = false;
         self
     }
 
-    /// Another model, by the name of its section in `config.txt`.
+    /// Selects a model by the name of its section in `config.txt`.
     pub fn of_model(mut self, model: &str) -> Self {
         model.clone_into(&mut self.model);
         self
@@ -94,7 +94,7 @@ impl FakeFirmware {
         self.keep(&Memory { try_once: true })
     }
 
-    /// Starts the machine: puts kernel and initramfs into the directory `into`.
+    /// Selects a slot and extracts its kernel and initramfs to the directory `into`.
     pub fn boot(&self, reset: Reset, into: &Path) -> io::Result<Boot> {
         let image = Image::open(&self.image)?;
         let mut memory = self.recall();

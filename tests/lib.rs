@@ -1,5 +1,5 @@
-//! The tests that are wider than one crate: the shape of the source tree, consensus under faults,
-//! real clusters of virtual nodes, the layer for Yocto.
+//! Tests that span crates: source tree rules, consensus under faults, clusters of virtual nodes and
+//! the Yocto layer.
 
 pub mod benchmarks;
 pub mod fake_firmware;

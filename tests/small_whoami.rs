@@ -1,5 +1,5 @@
-//! The built-in service without the rest of the firmware. That is a hundred megabytes as the tests
-//! build it, which each of them would pack, send to every node and unpack.
+//! The built-in service without the rest of the firmware. A test build of the firmware is about 100
+//! MB, which each test would otherwise pack, send to every node and unpack.
 
 #[path = "../firmware/bramble/src/bin/bramble/whoami.rs"]
 mod whoami;

@@ -12,7 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Crates whose name may stand in few places, and why.
+/// Crates that only certain paths may use, and why.
 const CONFINED: &[(&str, &[&str], &str)] = &[
     ("openraft::", &["firmware/manager/src/consensus"], "the rest speaks of commands and outcomes"),
     ("libcontainer::", &["firmware/containers/src"], "only its helper process may call it"),
@@ -92,7 +92,7 @@ fn import_table() -> BTreeMap<String, BTreeSet<String>> {
 }
 
 #[test]
-fn crates_with_a_home_are_named_nowhere_else() {
+fn confined_crates_are_used_only_in_their_allowed_paths() {
     for_each_source(&root().join("firmware"), &mut |path, text| {
         for (name, homes, reason) in CONFINED {
             let is_home = homes.iter().any(|home| relative(path).starts_with(home));
@@ -109,7 +109,7 @@ fn crates_with_a_home_are_named_nowhere_else() {
 }
 
 #[test]
-fn the_pure_crates_touch_nothing() {
+fn the_pure_crates_have_no_side_effects() {
     for krate in ["cluster", "planner", "units"] {
         for_each_source(&root().join("firmware").join(krate).join("src"), &mut |path, text| {
             if relative(path).ends_with("/tests.rs") || relative(path).contains("/tests/") {
@@ -138,7 +138,7 @@ fn no_source_file_is_too_long() {
 }
 
 #[test]
-fn file_names_say_what_is_inside() {
+fn file_names_are_descriptive() {
     for_each_source(&root(), &mut |path, _| {
         let name = path.file_stem().and_then(|name| name.to_str()).unwrap_or_default();
         assert!(!BANNED_NAMES.contains(&name), "{}: {name}.rs says nothing", relative(path));

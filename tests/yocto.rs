@@ -9,7 +9,7 @@ const REGISTRY: &str = "crates.io";
 /// The text of `bramble-crates.inc` for a lock file.
 ///
 /// # Errors
-/// If it is no lock file, or has a crate from the registry without a checksum.
+/// If the lock file is invalid, or has a registry crate without a checksum.
 pub fn crates_of(lock: &str) -> Result<String, Box<dyn Error>> {
     let lock: toml::Table = toml::from_str(lock)?;
     let packages = lock.get("package").and_then(toml::Value::as_array).ok_or("no packages")?;

@@ -7,14 +7,14 @@ pub struct Config {
     pub kernel: String,
     /// The initramfs' file.
     pub initramfs: Option<String>,
-    /// The file of the command line.
+    /// The kernel command line file.
     pub cmdline: String,
     /// The watchdog timeout in seconds.
     pub watchdog_seconds: Option<u32>,
 }
 
 impl Config {
-    /// Reads it for a boot from `partition` of a board of `model`.
+    /// Parses the settings for booting `model` from `partition`.
     pub fn parse(text: &str, partition: u32, model: &str) -> Self {
         let mut config = Self {
             kernel: "kernel8.img".to_owned(),
@@ -61,7 +61,7 @@ mod tests {
         [boot_partition=3]\ncmdline=b.txt\n[pi5]\nkernel=other.img\n[all]\n";
 
     #[test]
-    fn sections_count_for_their_partition_and_model() {
+    fn sections_apply_to_their_partition_and_model() {
         let config = Config::parse(TEXT, 3, "pi3");
         assert_eq!(config.initramfs.as_deref(), Some("bramble.cpio"));
         assert_eq!((config.watchdog_seconds, config.cmdline.as_str()), (Some(60), "b.txt"));

@@ -1,4 +1,4 @@
-//! A card's image: its partitions' files, and sectors.
+//! Access to the files and sectors of a disk image.
 
 use std::{
     fs::{File, OpenOptions},
@@ -27,7 +27,7 @@ impl Image {
         self.0.write_all_at(bytes, sector * 512)
     }
 
-    /// A file of a partition, by its number from 1.
+    /// Reads a file from a partition. Partitions are numbered from 1.
     pub(super) fn file(&self, partition: u32, name: &str) -> io::Result<Vec<u8>> {
         let file_system = FileSystem::new(self.partition(partition)?, FsOptions::new())?;
         let mut bytes = Vec::new();
@@ -55,7 +55,7 @@ impl Image {
     }
 }
 
-/// The bytes of a partition. It is never written.
+/// A read-only view of a partition.
 struct Partition<'a> {
     file: &'a File,
     start: u64,

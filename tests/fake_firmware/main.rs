@@ -1,5 +1,5 @@
-//! `fake-firmware IMAGE FOLDER [power|reboot|watchdog]`: chooses what a machine starts with, puts
-//! its files into the directory and prints where they are, as JSON.
+//! `fake-firmware IMAGE FOLDER [power|reboot|watchdog]`: selects a machine's boot files, extracts
+//! them to the directory and prints their paths as JSON.
 
 use std::{error::Error, path::Path};
 

@@ -1,4 +1,4 @@
-//! Cards and update files as the tests need them: as on a board, and small.
+//! Small disk images and update files with the same layout as real ones.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -49,7 +49,7 @@ impl Bench {
         self.folder.path().join(name)
     }
 
-    /// A new card with version 1 in slot a, and rubbish in slot b.
+    /// A new card with version 1 in slot a, and garbage in slot b.
     pub(crate) fn card(&self, name: &str) -> PathBuf {
         let path = self.path(name);
         fs::copy(&self.fresh, &path).expect("a copy");
@@ -87,7 +87,7 @@ impl Bench {
         file
     }
 
-    /// A signature of anything.
+    /// Signs arbitrary header bytes.
     pub(crate) fn sign_with(keys: &KeyPair, header: &[u8]) -> String {
         sign(keys, &signed_bytes(header)).expect("a signature")
     }
@@ -119,7 +119,7 @@ fn content(bytes: &[u8]) -> Content {
     Content { bytes: bytes.len() as u64, sha256: Digest::from_bytes(sha256) }
 }
 
-/// The bytes of a slot, the same for both.
+/// A slot image, which is the same for slots a and b.
 fn slot_image(version: u64) -> Vec<u8> {
     let mut bytes = Cursor::new(vec![0; SLOT_BYTES as usize]);
     format_volume(&mut bytes, FormatVolumeOptions::new().volume_label(*b"BRAMBLE    "))
@@ -172,7 +172,7 @@ fn make_card(path: &Path) {
     drop(file_system);
     let mut image = OpenOptions::new().write(true).open(path).expect("an image");
     image.seek(SeekFrom::Start(BOOT.0)).expect("an image");
-    // Only what is not empty, so that copies are quick.
+    // Skip empty chunks, so that the file is sparse and quick to copy.
     for (index, piece) in boot.into_inner().chunks(1 << 16).enumerate() {
         if piece.iter().any(|byte| *byte != 0) {
             image.write_all_at(piece, BOOT.0 + ((index as u64) << 16)).expect("room");

@@ -12,7 +12,7 @@ use crate::{
     suite::{Machine, Way},
 };
 
-/// How far an update came before the power failed.
+/// The step that an update reached before the power failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Installing,
@@ -22,7 +22,7 @@ enum Step {
     Done,
 }
 
-/// The whole of an update from slot a to slot b.
+/// Runs a complete update from slot a to slot b.
 fn update(machine: &Machine, power: &Power, file: &[u8], bench: &Bench) -> Step {
     if machine.install(power, Slot::A, file, bench).is_err() {
         return Step::Installing;
@@ -41,8 +41,7 @@ fn update(machine: &Machine, power: &Power, file: &[u8], bench: &Bench) -> Step 
     }
 }
 
-/// Switches the machine on and off until nothing changes any more. Every boot must be of a whole
-/// system.
+/// Power-cycles the machine until its state is stable. Every boot must use an intact OS image.
 fn settle(machine: &Machine) -> (Slot, u64) {
     let mut last = None;
     for _ in 0..5 {
@@ -78,7 +77,7 @@ fn cut_everywhere(way: Way) {
             let step = update(&machine, &power, &file, &bench);
             assert_ne!(step, Step::Done, "cut {cut} of {writes}");
             let context = format!("{way:?}, cut {cut} of {writes} while {step:?}, {loss:?} lost");
-            // Until the last write there was no commit, so the old slot it is.
+            // Only the last write commits the update, so the old slot boots.
             assert_eq!(settle(&machine), (Slot::A, 1), "{context}");
             assert_eq!(update(&machine, &Power::steady(), &file, &bench), Step::Done, "{context}");
             assert_eq!(settle(&machine), (Slot::B, 2), "{context}: then again, whole");
@@ -87,21 +86,21 @@ fn cut_everywhere(way: Way) {
 }
 
 #[test]
-fn a_cut_leaves_a_card_that_boots_the_kernels_way() {
+fn a_power_cut_leaves_a_bootable_card_with_the_kernel_backend() {
     cut_everywhere(Way::Kernel);
 }
 
 #[test]
-fn a_cut_leaves_a_card_that_boots_the_mailboxs_way() {
+fn a_power_cut_leaves_a_bootable_card_with_the_mailbox_backend() {
     cut_everywhere(Way::Mailbox);
 }
 
 #[test]
-fn a_cut_leaves_a_card_that_boots_the_emulators_way() {
+fn a_power_cut_leaves_a_bootable_card_with_the_emulator_backend() {
     cut_everywhere(Way::Emulator);
 }
 
 #[test]
-fn a_cut_leaves_a_card_that_boots_the_counted_way() {
+fn a_power_cut_leaves_a_bootable_card_with_the_counted_backend() {
     cut_everywhere(Way::Counted);
 }

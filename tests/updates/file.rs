@@ -26,7 +26,7 @@ fn try_install(
     (result.map(|_| ()), power.writes())
 }
 
-/// An update that is refused before anything is written.
+/// Asserts that an update is refused before anything is written, and returns the error.
 fn refused(bench: &Bench, file: &[u8], running: &RunningSystem) -> InstallError {
     let (result, writes) = try_install(bench, file, running);
     assert_eq!(writes, 0, "nothing is written");
@@ -67,7 +67,7 @@ fn a_slot_of_another_size_is_refused() {
 }
 
 #[test]
-fn nothing_is_written_without_knowing_what_runs() {
+fn nothing_is_written_if_the_running_slot_is_unknown_or_on_trial() {
     let bench = Bench::new();
     let unknown = RunningSystem { slot: None, ..running(Slot::A, 1) };
     assert!(matches!(refused(&bench, &bench.update(2), &unknown), InstallError::UnknownSlot));
@@ -76,14 +76,14 @@ fn nothing_is_written_without_knowing_what_runs() {
 }
 
 #[test]
-fn a_strangers_signature_is_refused() {
+fn an_untrusted_signature_is_refused() {
     let (bench, stranger) = (Bench::new(), Bench::new());
     let now = running(Slot::A, 1);
     let is_untrusted = |error: &InstallError| {
         matches!(error, InstallError::Head(ReadHeadError::Trust(TrustError::Untrusted)))
     };
     assert!(is_untrusted(&refused(&bench, &stranger.update(2), &now)));
-    // A signature of ours, of another header.
+    // A trusted key's signature of a different header.
     let mut file = bench.update(2);
     let at = file.windows(8).position(|window| window == b"\"2.0.0\",").expect("a version");
     file[at + 1] = b'9';
@@ -93,7 +93,7 @@ fn a_strangers_signature_is_refused() {
 }
 
 #[test]
-fn whatever_is_damaged_on_its_way_is_refused_and_boots_nothing() {
+fn an_update_corrupted_in_transit_is_refused_and_never_boots() {
     let bench = Bench::new();
     let file = bench.update(2);
     let now = running(Slot::A, 1);
@@ -117,11 +117,11 @@ fn whatever_is_damaged_on_its_way_is_refused_and_boots_nothing() {
 }
 
 #[test]
-fn a_body_that_is_not_what_was_signed_is_refused() {
+fn a_body_that_does_not_match_the_signed_header_is_refused() {
     let bench = Bench::new();
     let now = running(Slot::A, 1);
     let other = bench.update(3);
-    // The header of one and the body of the other, both by us.
+    // Combine the header and the body of two validly signed updates.
     let file = bench.update_with(2, |header| header.body.bytes = u64::MAX);
     let head = file.len() - body_bytes(&file);
     let swapped = [&file[..head], &other[other.len() - body_bytes(&other)..]].concat();

@@ -1,5 +1,4 @@
-//! Updates, from the file to the commit, on whole card images and with the power failing at every
-//! write.
+//! OS updates from the file to the commit, on full disk images, with a power cut at every write.
 
 mod card;
 mod cuts;

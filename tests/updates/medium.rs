@@ -15,13 +15,13 @@ use bramble_host::update::Medium;
 pub(crate) enum Loss {
     /// All are lost.
     All,
-    /// Every other one is.
+    /// Every second write is lost.
     Some,
-    /// None is.
+    /// No write is lost.
     None,
 }
 
-/// When the power fails, shared by the disks of one scenario.
+/// The power supply that the disks of one scenario share.
 #[derive(Debug, Clone)]
 pub(crate) struct Power(Arc<Mutex<State>>);
 
@@ -33,7 +33,7 @@ struct State {
 }
 
 impl Power {
-    /// It never fails.
+    /// Power never fails.
     pub(crate) fn steady() -> Self {
         Self(Arc::new(Mutex::new(State { left: None, writes: 0, loss: Loss::All })))
     }
@@ -43,7 +43,7 @@ impl Power {
         Self(Arc::new(Mutex::new(State { left: Some(writes), writes: 0, loss })))
     }
 
-    /// How many writes there were.
+    /// The number of writes so far.
     pub(crate) fn writes(&self) -> usize {
         self.0.lock().expect("a lock").writes
     }

@@ -28,7 +28,7 @@ pub(crate) enum Way {
 
 pub(crate) const WAYS: [Way; 4] = [Way::Kernel, Way::Mailbox, Way::Emulator, Way::Counted];
 
-/// A mailbox that is the fake firmware's.
+/// A mailbox backed by the fake firmware.
 struct Mailbox(FakeFirmware);
 
 impl RebootFlag for Mailbox {
@@ -37,7 +37,7 @@ impl RebootFlag for Mailbox {
     }
 }
 
-/// A machine: an image, its firmware, and what the kernel does when it reboots.
+/// A disk image, its firmware and the kernel's reboot behaviour.
 pub(crate) struct Machine {
     pub(crate) image: PathBuf,
     pub(crate) firmware: FakeFirmware,
@@ -61,7 +61,7 @@ impl Machine {
         self.firmware.boot(reset, &self.folder).expect("a card that boots")
     }
 
-    /// The version that a boot starts; the kernel must be whole.
+    /// The version that a boot starts. Asserts that the kernel is intact.
     pub(crate) fn version(&self, boot: &Boot) -> u64 {
         let found = std::fs::read(&boot.kernel).expect("a kernel");
         (1..=3).find(|version| kernel(*version) == found).expect("the whole kernel of a version")
@@ -79,7 +79,7 @@ impl Machine {
         install(&mut { file }, &mut card, &now, &bench.trust(), &mut |_, _| {})
     }
 
-    /// Asks for a trial; `Ok` is the kernel having rebooted.
+    /// Requests a trial boot. `Ok` means that the kernel has rebooted.
     pub(crate) fn arm(&self, power: &Power, trial: Slot) -> Result<(), ArmError> {
         let mut card = self.card(power);
         let mut way: Box<dyn TryBoot> = match self.way {
@@ -115,7 +115,7 @@ fn on_trial(bench: &Bench, way: Way) -> (Machine, Boot) {
 }
 
 #[test]
-fn a_trial_that_is_kept_stays() {
+fn a_committed_trial_persists() {
     let bench = Bench::new();
     for way in WAYS {
         let (machine, _) = on_trial(&bench, way);
@@ -134,7 +134,7 @@ fn a_trial_that_is_kept_stays() {
 }
 
 #[test]
-fn a_trial_that_is_not_kept_ends_with_any_reset() {
+fn an_uncommitted_trial_is_rolled_back_by_any_reset() {
     let bench = Bench::new();
     for way in WAYS {
         for reset in [Reset::Reboot, Reset::Power, Reset::Watchdog] {
@@ -153,7 +153,7 @@ fn a_trial_that_is_not_kept_ends_with_any_reset() {
 
 /// A kernel that panics or hangs before PID 1 runs.
 #[test]
-fn a_slot_that_never_reaches_process_1_is_left() {
+fn a_slot_that_never_reaches_pid_1_is_rolled_back() {
     let bench = Bench::new();
     for way in [Way::Kernel, Way::Mailbox, Way::Emulator] {
         for reset in [Reset::Reboot, Reset::Power, Reset::Watchdog] {
@@ -169,7 +169,7 @@ fn a_slot_that_never_reaches_process_1_is_left() {
 /// Without a watchdog fallback, a counted trial that panics boots again. PID 1 then rolls it back,
 /// if it runs at all.
 #[test]
-fn a_counted_trial_that_starts_twice_is_given_up() {
+fn a_counted_trial_that_starts_twice_is_rolled_back() {
     let bench = Bench::new();
     let (machine, _) = on_trial(&bench, Way::Counted);
     let mut card = machine.card(&Power::steady());
@@ -181,7 +181,7 @@ fn a_counted_trial_that_starts_twice_is_given_up() {
 }
 
 #[test]
-fn the_best_way_is_chosen() {
+fn the_best_backend_is_selected() {
     let bench = Bench::new();
     let sources = Sources { proc: bench.path("no-proc"), sys: bench.path("no-sys") };
     let machine = Machine::new(&bench, "emulated", Way::Emulator);
@@ -235,7 +235,7 @@ fn every_raspberry_pi_rolls_back_or_refuses_the_trial() {
 }
 
 #[test]
-fn a_request_is_lost_with_the_power() {
+fn a_power_cut_clears_a_trial_request() {
     let bench = Bench::new();
     for way in [Way::Kernel, Way::Mailbox, Way::Emulator] {
         let (machine, power) = (Machine::new(&bench, "lost", way), Power::steady());

@@ -20,7 +20,7 @@ fn the_recipe_fetches_the_crates_of_the_lock_file() {
 }
 
 #[test]
-fn crates_of_ours_are_not_fetched_and_two_versions_are() {
+fn workspace_crates_are_skipped_and_both_versions_of_a_dependency_are_fetched() {
     let lock = "[[package]]\nname = \"bramble\"\nversion = \"0.1.0\"\n\
         [[package]]\nname = \"nix\"\nversion = \"0.29.0\"\nchecksum = \"aa\"\n\
         source = \"registry+https://github.com/rust-lang/crates.io-index\"\n\
@@ -39,9 +39,9 @@ fn the_recipe_has_the_version_of_the_firmware() {
     assert!(path.exists(), "{} is what the recipe is called", path.display());
 }
 
-/// Overrides tell recipes and distributions apart by name alone.
+/// Overrides distinguish recipes from distributions only by name.
 #[test]
-fn no_recipe_is_called_as_the_distribution() {
+fn no_recipe_has_the_name_of_the_distribution() {
     let distros: Vec<String> = files()
         .iter()
         .filter(|path| path.contains("conf/distro/"))
@@ -69,7 +69,7 @@ fn layouts_are_where_wic_looks_and_recipes_name_them() {
 }
 
 #[test]
-fn the_layer_says_what_it_is_and_who_keeps_it() {
+fn the_layer_declares_its_metadata_and_maintainer() {
     for (name, word) in
         [("README.md", "@"), ("SECURITY.md", "@"), ("COPYING.MIT", "WITHOUT WARRANTY")]
     {
@@ -81,9 +81,9 @@ fn the_layer_says_what_it_is_and_who_keeps_it() {
     }
 }
 
-/// Bitbake takes a function that opens and closes on one line for a variable.
+/// Bitbake parses a function that opens and closes on one line as a variable.
 #[test]
-fn shell_functions_have_a_line_for_themselves() {
+fn shell_functions_span_multiple_lines() {
     for path in files() {
         for (index, line) in read(&path).lines().enumerate() {
             let is_opening = line.contains("() {") || line.contains("(){");
@@ -95,7 +95,7 @@ fn shell_functions_have_a_line_for_themselves() {
 
 /// Names that wrynose renamed or never had, and settings that change other distributions' builds.
 #[test]
-fn nothing_in_it_is_known_to_fail() {
+fn the_layer_has_no_known_bad_names_or_settings() {
     for path in files() {
         let text = read(&path);
         for word in [
@@ -113,9 +113,8 @@ fn nothing_in_it_is_known_to_fail() {
     }
 }
 
-/// Every file that a recipe takes from its own directory is there.
 #[test]
-fn recipes_bring_the_files_they_name() {
+fn the_local_files_of_every_recipe_exist() {
     for path in files().iter().filter(|path| path.ends_with(".bb") || path.ends_with(".inc")) {
         let text = read(path);
         for name in text
@@ -130,9 +129,9 @@ fn recipes_bring_the_files_they_name() {
     }
 }
 
-/// The bootloader takes 512 bytes at most; slot a is the second partition, b the third.
+/// The bootloader reads at most 512 bytes. Slot a is the second partition, and b the third.
 #[test]
-fn the_card_starts_slot_a_and_tries_b() {
+fn the_card_boots_slot_a_by_default_and_slot_b_on_trial() {
     let text = read("recipes-bramble/bramble-card/files/autoboot.txt");
     assert!(text.len() <= 512, "{} bytes", text.len());
     let expected = "[all]\ntryboot_a_b=1\nboot_partition=2\n[tryboot]\nboot_partition=3\n";
