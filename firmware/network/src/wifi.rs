@@ -33,6 +33,8 @@ const GRACE_PERIOD: Duration = Duration::from_secs(15);
 /// Between two status requests, unless an event arrives earlier.
 const CONNECTED_INTERVAL: Duration = Duration::from_secs(30);
 const DISCONNECTED_INTERVAL: Duration = Duration::from_secs(3);
+/// A dying process closes its sockets before its exit can be observed.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// A supplicant that ran for this long also resets the delay.
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(60);
@@ -74,6 +76,23 @@ fn restart_delay(failures: u32) -> Duration {
     (RESTART_DELAY * 2_u32.pow(failures.min(10))).min(RESTART_DELAY_MAX)
 }
 
+/// Waits for an exit. A failure of `monitor` is returned only if the process outlives it.
+async fn until_exit(
+    exited: impl Future<Output = ()>,
+    monitor: impl Future<Output = io::Result<Infallible>>,
+) -> io::Result<()> {
+    let failure = async {
+        let Err(error) = monitor.await;
+        sleep(EXIT_TIMEOUT).await;
+        error
+    };
+    tokio::select! {
+        biased;
+        () = exited => Ok(()),
+        error = failure => Err(error),
+    }
+}
+
 /// An adapter and the network that it should join.
 struct Station {
     wifi: Wifi,
@@ -88,10 +107,9 @@ impl Station {
         let config = config::render(&self.wifi)?;
         let supplicant = Supplicant::ensure(&self.paths, &self.interface, &config).await;
         let supplicant = supplicant.map_err(WifiError::Start)?;
-        let error = tokio::select! {
-            biased;
-            () = supplicant.exited() => WifiError::Exited { output: self.paths.last_output() },
-            Err(error) = self.monitor() => WifiError::Unresponsive(error),
+        let error = match until_exit(supplicant.exited(), self.monitor()).await {
+            Ok(()) => WifiError::Exited { output: self.paths.last_output() },
+            Err(error) => WifiError::Unresponsive(error),
         };
         supplicant.stop().await;
         Err(error)
@@ -140,6 +158,16 @@ async fn disable_power_saving(interface: &str) -> Result<(), nlink::netlink::Err
 
 #[cfg(test)]
 mod tests {
+    use super::{Duration, io, sleep, until_exit};
+
+    #[tokio::test]
+    async fn a_socket_that_closes_just_before_the_exit_is_reported_as_an_exit() {
+        let refused = || async { Err(io::ErrorKind::ConnectionRefused.into()) };
+        until_exit(sleep(Duration::from_millis(300)), refused()).await.unwrap();
+        let error = until_exit(std::future::pending(), refused()).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
+    }
+
     #[test]
     fn a_failing_supplicant_is_restarted_with_backoff() {
         let delays: Vec<u64> = (0..8).map(|count| super::restart_delay(count).as_secs()).collect();
