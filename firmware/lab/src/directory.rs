@@ -41,7 +41,12 @@ struct Record {
 impl LabDirectory {
     /// The lab in `path`, whether or not there is one yet.
     pub(crate) fn new(path: &Path) -> Self {
-        Self { path: path.to_owned() }
+        // The cgroup is named after the path, so all spellings must agree.
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        let resolve =
+            |base: &Path| Some(base.canonicalize().ok()?.join(path.strip_prefix(base).ok()?));
+        let resolved = path.ancestors().find_map(resolve);
+        Self { path: resolved.as_ref().unwrap_or(&path).components().collect() }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -163,5 +168,20 @@ impl LabDirectory {
 
     fn record_path(&self) -> PathBuf {
         self.path.join("lab.json")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{LabDirectory, Path};
+
+    #[test]
+    fn all_spellings_of_a_directory_name_one_cgroup() {
+        let cgroup = |path: &Path| LabDirectory::new(path).cgroup();
+        let absolute = std::env::current_dir().unwrap().join("absent");
+        for path in ["absent", "./absent/"] {
+            assert_eq!(cgroup(path.as_ref()), cgroup(&absolute), "{path}");
+        }
+        assert_eq!(cgroup("/usr/../absent".as_ref()), "bramble-lab-absent");
     }
 }
