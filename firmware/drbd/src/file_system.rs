@@ -38,15 +38,21 @@ pub struct Usage {
     pub is_read_only: bool,
 }
 
+/// [`Usage::percent`] for the file system that holds `path`.
+pub fn used_percent(path: &Path) -> Result<u8> {
+    let space = statvfs(path).context("measure", path)?;
+    let used = |free: u64, all: u64| all.saturating_sub(free) * 100 / all.max(1);
+    let percent = used(space.f_bavail, space.f_blocks).max(used(space.f_ffree, space.f_files));
+    Ok(percent.try_into().unwrap_or(100))
+}
+
 pub(crate) fn usage(minor: u32) -> Result<Option<Usage>> {
     let Some(point) = mount_points(minor)?.into_iter().next() else { return Ok(None) };
     let space = statvfs(&point).context("measure", &point)?;
-    let used = |free: u64, all: u64| all.saturating_sub(free) * 100 / all.max(1);
-    let percent = used(space.f_bavail, space.f_blocks).max(used(space.f_ffree, space.f_files));
     // Since Linux 6.6, `errors=remount-ro` no longer sets the mount's flag.
     let errors = fs::read_to_string(format!("/sys/fs/ext4/drbd{minor}/errors_count"));
     Ok(Some(Usage {
-        percent: percent.try_into().unwrap_or(100),
+        percent: used_percent(&point)?,
         is_read_only: space.f_flag.contains(StatVfsMountFlags::RDONLY)
             || errors.is_ok_and(|count| count.trim() != "0"),
     }))

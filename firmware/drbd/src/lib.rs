@@ -29,7 +29,7 @@ mod status;
 
 pub use self::{
     error::{DriverError, Unavailable},
-    file_system::Usage,
+    file_system::{Usage, used_percent},
     image::{Content, MAX_BYTES, MIN_BYTES},
     kernel::{load_module, probe},
     link::Link,

@@ -128,10 +128,26 @@ fn a_stack_directory_is_converted_moved_restored_and_removed() {
     assert_eq!(list_files(&cluster).1, files);
     cluster.until("it is still replicated", || cluster.healthy_epoch());
     reboot_primary(&mut cluster);
+    restore_large_upload(&cluster);
 
     cluster.bramble("stack rm site");
     cluster.until("it is removed", || cluster.try_bramble(&format!("volume rm {DIRECTORY}")).ok());
     expect_no_copies(&cluster);
+}
+
+/// The old and the new files do not fit together, and the upload is a fraction of their size.
+fn restore_large_upload(cluster: &Cluster) {
+    let node = list_files(cluster).0;
+    let edit = |script| cluster.shell(node, &format!("enter_files && {script}"));
+    let checksum = edit("head -c 18000000 /dev/zero | tr '\\0' x >large && md5sum large");
+    let backup = cluster.segment.folder().join("large.tar.zst").display().to_string();
+    cluster.bramble(&format!("volume backup {DIRECTORY} --to {backup}"));
+    assert!(fs::metadata(&backup).unwrap().len() < 1 << 20);
+    edit("echo changed >>large");
+    assert_eq!(cluster.status(node, DIRECTORY)["Size"], 32 << 20);
+    cluster.bramble(&format!("volume restore --stop {DIRECTORY} {backup}"));
+    assert_eq!(cluster.status(node, DIRECTORY)["Size"], 160 << 20);
+    assert_eq!(edit("md5sum large"), checksum);
 }
 
 /// A graceful reboot keeps what a task writes while it stops, even without a flush.

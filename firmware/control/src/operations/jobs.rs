@@ -1,7 +1,6 @@
 //! The jobs that the leader gives to a volume's node. A job carries all that it needs, and continues
 //! if its leader is lost. The next leader's request waits for it and finds it done.
 
-mod growth;
 mod images;
 mod loader;
 
@@ -132,16 +131,17 @@ impl Job {
             let volume = staged(control, self.operation, self.part, part).await?;
             match self.action {
                 PartAction::Stage => {
-                    output.notes = growth::retry(control, part, || {
-                        Box::pin(self.stage(control, part, &volume))
-                    })
-                    .await?
+                    output.notes = volume
+                        .growth()
+                        .retry(|| Box::pin(self.stage(control, part, &volume)))
+                        .await?
                 }
                 PartAction::Quiesce => drop(volume.quiesce().await?),
                 PartAction::Load => {
-                    output.notes =
-                        growth::retry(control, part, || Box::pin(self.load(control, part, &volume)))
-                            .await?
+                    output.notes = volume
+                        .growth()
+                        .retry(|| Box::pin(self.load(control, part, &volume)))
+                        .await?
                 }
                 PartAction::Switch => volume.switch(volume.quiesce().await?).await?,
                 PartAction::Undo => volume.undo(volume.quiesce().await?).await?,

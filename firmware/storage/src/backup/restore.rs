@@ -1,5 +1,6 @@
 //! A node's jobs in a restore. Each can be repeated, because its progress is in the staging directory.
 
+mod growth;
 mod input;
 mod loader;
 mod local;
@@ -9,11 +10,13 @@ mod stopped;
 use std::{fs, io, path::PathBuf};
 
 use bramble_cluster::{
-    BackupTarget, VolumeCopy, chain, has_shared_options, operation::RestorePart,
+    BackupTarget, VolumeCopy, chain, has_shared_options,
+    operation::{RestorePart, RestoreSource},
 };
 use bramble_containers::{HeldVolume, HoldError, Replacement, VisitedVolume, probe_volume};
+use futures_util::FutureExt;
 
-pub use self::{input::RestoreInput, sandbox::Loader};
+pub use self::{growth::Growth, input::RestoreInput, sandbox::Loader};
 use super::{
     context::{Backups, on_thread},
     error::{BackupError, Result, cannot},
@@ -83,6 +86,11 @@ impl Backups {
 }
 
 impl StagedVolume {
+    /// Follows the volume's size, if it is replicated.
+    pub fn growth(&self) -> Growth {
+        Growth { backups: self.backups.clone(), volume: self.part.existing }
+    }
+
     /// Whether [`Self::stage`] has succeeded.
     pub async fn is_staged(&self) -> Result<bool> {
         self.on_disk("read the staged files", |staging| staging.has(STAGED)).await
@@ -96,7 +104,7 @@ impl StagedVolume {
         let action = format!("restore {}", self.part.name);
         let begun = self.on_disk(&action, move |staging| staging.begin(&layout, labels)).await;
         begun.map_err(|error| BackupError::Conflict(error.to_string()))?;
-        let warnings = input.write(&self.part, &self.replacement).await?;
+        let warnings = input.write(&self.part, &self.replacement, self.growth()).await?;
         let labels = self.part.labels.clone();
         self.on_disk("write the restored files", move |staging| {
             if fs::metadata(staging.target())
@@ -157,7 +165,9 @@ impl StagedVolume {
 
     /// Restarts the standalone containers, and deletes the files that are not in place.
     pub async fn clean(&self, is_committed: bool) -> Result<()> {
-        let (restarted, repositories) = (self.restart_users().await, self.repositories().await);
+        // Without type erasure, the callers' futures exceed the compiler's recursion limit.
+        let restarted = self.restart_users().boxed().await;
+        let repositories = self.repositories().await;
         self.on_disk("delete the staging directory", move |staging| {
             for directory in repositories.iter().filter(|_| is_committed) {
                 carry_over(&staging.previous(), staging.target(), directory)?;
@@ -178,8 +188,22 @@ impl StagedVolume {
         self.backups.engine.keeper().recheck_volumes();
         if is_committed && self.part.existing.is_some() {
             self.backups.set_awaiting_dump(&self.part.name, false).await?;
+            self.request_backup().await;
         }
         restarted
+    }
+
+    /// Makes a backup due if the data came from another volume, so that none of its own has it. Other
+    /// restores do not, because each would expire a backup that the owner may want to try next.
+    async fn request_backup(&self) {
+        let origin = match &self.part.source {
+            RestoreSource::Offsite { volume, .. } => Some(*volume),
+            source => source.backup_name().and_then(|name| name.volume),
+        };
+        if let Some((own, _)) = self.part.existing.zip(origin).filter(|(own, origin)| own != origin)
+        {
+            self.backups.state.update(|saved| drop(saved.history.remove(&own.to_string()))).await;
+        }
     }
 
     async fn hold(&self) -> Result<HeldVolume> {

@@ -11,9 +11,10 @@ use std::{
 use bramble_cluster::{chain, operation::RestorePart};
 use bramble_containers::Replacement;
 use bramble_images::{Files, FilesError, TarError, Unpacking, decompressed};
+use tokio::runtime::Handle;
 use tokio_util::{io::SyncIoBridge, sync::CancellationToken};
 
-use super::DUMP;
+use super::{DUMP, growth::Growth};
 use crate::backup::{
     context::on_thread,
     dump_contents::holds_no_data,
@@ -44,14 +45,15 @@ impl RestoreInput {
         self,
         part: &RestorePart,
         staging: &Replacement,
+        growth: Growth,
     ) -> Result<Vec<String>> {
         match self {
             Self::Nothing => Ok(Vec::new()),
-            Self::Stream(input) => write_stream(input, part, staging.clone()).await,
+            Self::Stream(input) => write_stream(input, part, staging.clone(), growth).await,
             Self::Offsite(setup, volume) if volume.form == Form::Dump => {
                 let restic = Restic::start(&setup, Vec::new()).await?;
                 let dump = SyncIoBridge::new(restic.download(&volume.snapshot, DUMP_FILE).await?);
-                write_stream(Box::new(dump), part, staging.clone()).await
+                write_stream(Box::new(dump), part, staging.clone(), growth).await
             }
             Self::Offsite(setup, volume) => {
                 let warnings = Box::pin(extract(&setup, &volume, &staging.files())).await?;
@@ -84,13 +86,16 @@ async fn write_stream(
     input: Box<dyn Read + Send>,
     part: &RestorePart,
     staging: Replacement,
+    growth: Growth,
 ) -> Result<Vec<String>> {
     let (is_dump, is_path) = (part.source.is_dump(), part.name.starts_with('/'));
     let replaces_data = part.existing.is_some();
     let input = Cancellable(input, CancellationToken::new());
-    let _cancel = input.1.clone().drop_guard();
+    let (cancel, runtime) = (input.1.clone(), Handle::current());
+    let _cancel = cancel.clone().drop_guard();
     on_thread(move || {
         if is_dump {
+            let input = growth.pace(input, staging.files(), runtime, cancel);
             let received =
                 File::create(staging.file(DUMP)).and_then(|file| copy_within_reserve(input, &file));
             received.map_err(cannot("receive the dump"))?;
@@ -102,8 +107,12 @@ async fn write_stream(
         }
         let ((parent, directory), whole) =
             (staging.place(), Unpacking { is_whole: true, ..Unpacking::default() });
-        let unpacked = Files::of_volume(&parent)
-            .and_then(|files| files.unpack_with_warnings(directory, input, whole));
+        let unpacked = Files::of_volume(&parent).and_then(|files| {
+            // A few compressed bytes can fill the volume.
+            let input = decompressed(input).map_err(TarError::Read)?;
+            let input = growth.pace(input, staging.files(), runtime, cancel);
+            files.unpack_with_warnings(directory, input, whole)
+        });
         let warnings = unpacked.map_err(not_unpacked)?;
         if may_be_file {
             narrow(&staging).map_err(cannot("stage the file"))?;

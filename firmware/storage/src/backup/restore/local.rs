@@ -7,6 +7,7 @@ use bramble_cluster::{
     BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, VolumeId, operation::RestorePart,
 };
 use bramble_planner::backup::Lineage;
+use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
 
 use super::{Loader, RestoreInput};
@@ -53,11 +54,12 @@ impl Backups {
             }
             volume.stop_users(&held).await?;
             if let Some(loader) = loader {
-                volume.load(&loader, slice::from_ref(&volume), starts_empty).await?;
+                let all = slice::from_ref(&volume);
+                volume.growth().retry(|| Box::pin(volume.load(&loader, all, starts_empty))).await?;
             }
             volume.switch(held).await
         };
-        let restored = Box::pin(restored).await;
+        let restored = restored.boxed().await;
         if let Err(error) = volume.clean(restored.is_ok()).await {
             tracing::warn!(volume = volume.part.name, %error, "failed to clean up after a restore");
         }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_cluster::{BackupHistory, BackupRule, BackupTarget};
+use bramble_cluster::{BackupHistory, BackupRule, BackupTarget, RESTORED_FROM_LABEL};
 use bramble_containers::now;
 use bramble_planner::backup::{GROUP_KEY, LOCKED_KEY, is_due, record_attempt, scheduled_stacks};
 
@@ -55,7 +55,8 @@ impl Backups {
             let Some((_, rule)) = members.first() else { continue };
             // A failing volume is retried alone, so that its retries do not pause the others.
             let is_healthy = members.iter().all(|(source, _)| !self.is_failing(source, rule));
-            if !is_healthy || !self.is_stack_due(stack, rule) {
+            let has_new_data = members.iter().any(|(source, _)| self.is_new(source));
+            if !is_healthy || !(has_new_data || self.is_stack_due(stack, rule)) {
                 continue;
             }
             match self.cluster.back_up_stack(stack, &rule.target).await {
@@ -112,6 +113,14 @@ impl Backups {
 
     fn history_of(&self, source: &Source) -> BackupHistory {
         self.state.history(source.series).unwrap_or_default()
+    }
+
+    /// Whether the stack's backups lack a volume's data. A restored bind mount only has a new series.
+    fn is_new(&self, source: &Source) -> bool {
+        let is_restored_bind = self.cluster.map().volumes.get(&source.id).is_some_and(|volume| {
+            volume.copy.is_path() && volume.copy.labels.contains_key(RESTORED_FROM_LABEL)
+        });
+        self.history_of(source).attempted_at.is_none() && !is_restored_bind
     }
 
     fn is_failing(&self, source: &Source, rule: &BackupRule) -> bool {
