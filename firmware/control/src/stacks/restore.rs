@@ -4,6 +4,7 @@
 //! starts, the only change is that images are imported.
 
 mod copy;
+mod fresh_start;
 mod saved;
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
@@ -12,7 +13,9 @@ use bramble_api_types::stack_restore::StackRestore;
 use bramble_cluster::{
     ClusterState, Feature, STACK_LABEL, Service, Slot, StackDeployment, operation::Restore,
 };
-use bramble_planner::operation::RestorePlanner;
+use bramble_planner::{
+    operation::RestorePlanner, protection::applications, volumes::changes::data_of,
+};
 
 use self::saved::SavedStack;
 use super::{stored, transaction::Transaction};
@@ -62,7 +65,8 @@ pub async fn start(
     if deployment.services.iter().any(|(_, spec)| spec.has_route_labels()) {
         crate::ingress::enable(&control).await?;
     }
-    let warnings = [unsaved_data(&after, name, &saved), saved.warnings, warnings].concat();
+    let dropped = dropped_data(&control.cluster.state(), &after, name, &saved);
+    let warnings = [unsaved_data(&after, name, &saved), dropped, saved.warnings, warnings].concat();
     let mut notes = vec![format!("using {}", saved.origin)];
     notes.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
     let request = RestoreRequest {
@@ -188,4 +192,24 @@ fn unsaved_data(after: &ClusterState, name: &str, saved: &SavedStack) -> Vec<Str
         }
     }
     Vec::from_iter(warnings)
+}
+
+/// Warns of the volumes that were added to the stack after the backup.
+fn dropped_data(
+    before: &ClusterState,
+    after: &ClusterState,
+    name: &str,
+    saved: &SavedStack,
+) -> Vec<String> {
+    let volumes = applications(before).remove(name).unwrap_or_default();
+    let mut names = BTreeSet::from_iter(volumes.iter().map(|volume| volume.copy.name.as_str()));
+    for service in after.services_of(name) {
+        for (_, data) in data_of(after, service.id, &service.spec) {
+            names.remove(data.name.as_str());
+        }
+    }
+    names.retain(|name| saved.volumes.iter().all(|volume| volume.name != *name));
+    let warn =
+        |name| format!("{name} is not in the backup, and the restored stack does not write to it");
+    names.into_iter().map(warn).collect()
 }

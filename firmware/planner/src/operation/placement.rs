@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    Availability, ClusterState, Node, NodeId, NodeState, Service, ServiceId,
+    Availability, ClusterState, Node, NodeId, NodeState, STACK_LABEL, Service, ServiceId,
     operation::{RestorePart, RestoreSource},
 };
 
 use super::parts::{origin, part_for, slot_volume, users};
 use crate::{
     backup::protection::{is_beside, target_of},
+    protection::applications,
     scheduler::filter::meets,
 };
 
@@ -42,7 +43,7 @@ pub(super) fn choose(
             None => Err(format!("node {host} is down or cannot store volumes")),
         };
     }
-    let (services, companions) = group(state, part, placed);
+    let (services, mut companions) = group(state, part, placed);
     let suitable = ready.filter(|node| {
         node.spec.availability == Availability::Active
             && is_free(node)
@@ -50,6 +51,10 @@ pub(super) fn choose(
             && services.values().all(|it| state.unmounted_disk(node, &it.spec.task).is_none())
     });
     let target = lost.and_then(|lost| target_of(state, lost));
+    // No service mounts it now, but a later deployment may do so beside its stack's other data.
+    let stack = part.labels.get(STACK_LABEL).filter(|_| services.is_empty());
+    let siblings = stack.and_then(|stack| applications(state).remove(stack.as_str()));
+    companions.extend(siblings.into_iter().flatten().map(|volume| volume.node));
     let best = suitable.min_by_key(|node| {
         (
             !companions.contains(&node.id),

@@ -71,11 +71,13 @@ pub async fn list(
     for (place, views) in &locations {
         let mut found = assemble(control, place, views, stack);
         warnings.extend(found.warnings);
-        // Within a location, the sequence overrules a clock that went back.
+        // Within a directory, the sequence overrules a clock that went back. The same location on
+        // another node has its own sequence.
         found.backups.sort_by_key(|backup| backup.contents.sequence);
-        let mut latest = BTreeMap::<String, String>::new();
+        let mut latest = BTreeMap::<_, String>::new();
         for backup in found.backups {
-            let time = latest.entry(backup.contents.stack.clone()).or_default();
+            let time =
+                latest.entry((backup.node.clone(), backup.contents.stack.clone())).or_default();
             *time = time.clone().max(backup.contents.created_at.clone());
             ranked.push((Reverse((time.clone(), backup.contents.sequence)), backup));
         }
@@ -147,7 +149,7 @@ pub(super) fn assemble(
             continue;
         }
         let holders = match *format {
-            ..=MANIFEST_FORMAT => holders(contents, views),
+            ..=MANIFEST_FORMAT => holders(contents, views, node),
             _ => Err("it was made by a newer release".to_owned()),
         };
         match holders {
@@ -177,9 +179,15 @@ pub(super) fn file_path(file: &StackFile, target: &BackupTarget) -> String {
     format!("{ROUTE}/files/{file}?location={}", escape(&target.to_string()))
 }
 
-fn holders(contents: &StackContents, views: &Views) -> Result<BTreeMap<String, String>, String> {
+/// Prefers the manifest's node, because other targets may have the same images.
+fn holders(
+    contents: &StackContents,
+    views: &Views,
+    home: NodeId,
+) -> Result<BTreeMap<String, String>, String> {
     let holders = contents.files().map(|(file, bytes)| {
-        let holder = views.iter().find(|(_, view)| view.files.get(file) == Some(&bytes));
+        let mut nodes = views.get_key_value(&home).into_iter().chain(views);
+        let holder = nodes.find(|(_, view)| view.files.get(file) == Some(&bytes));
         let (node, _) = holder.ok_or_else(|| format!("{file} is missing or truncated"))?;
         Ok((file.clone(), node.to_string()))
     });

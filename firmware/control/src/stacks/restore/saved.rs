@@ -14,6 +14,7 @@ use bramble_cluster::{
 use tokio::io::AsyncRead;
 use tokio_util::io::StreamReader;
 
+use super::fresh_start;
 use crate::{
     Control, ControlError,
     backups::{
@@ -73,10 +74,10 @@ async fn open_stored(
 ) -> Result<(SavedStack, Images), ControlError> {
     let only = request.location.as_deref().map(backups::location).transpose()?;
     let list = stack::list(control, Some(name), only).await;
-    let is_wanted = |backup: &StackBackup| {
+    let is_wanted = |backup: &&StackBackup| {
         request.backup.as_ref().is_none_or(|wanted| *wanted == backup.contents.name)
     };
-    let Some(backup) = list.backups.into_iter().find(is_wanted) else {
+    let Some(backup) = list.backups.iter().find(is_wanted).cloned() else {
         let which = request.backup.as_ref().map(|wanted| format!(" {wanted}")).unwrap_or_default();
         let hint = format!(
             "found no backup{which} of stack {name}: see `bramble stack backups`, name its target with --from, or use --offsite"
@@ -86,8 +87,13 @@ async fn open_stored(
     let StackManifest { contents, spec, external, .. } =
         stack::read_manifest(control, &backup).await?;
     let origin = format!("backup {}", contents.name);
-    // A backup that cannot be read may be newer than this one.
-    let warnings = if request.backup.is_none() { list.warnings } else { Vec::new() };
+    let mut warnings = Vec::new();
+    if request.backup.is_none() {
+        let replaced = fresh_start::check(&control.cluster.state(), &contents, &list.backups[1..]);
+        warnings.extend(replaced.map_err(ControlError::Conflict)?);
+        // A backup that cannot be read may be newer than this one.
+        warnings.extend(list.warnings);
+    }
     let mut saved = SavedStack { origin, spec, external, warnings, ..SavedStack::default() };
     for volume in contents.volumes {
         let holder = backup.holders.get(&volume.file).and_then(|id| id.parse().ok());
