@@ -2,6 +2,8 @@
 
 use crate::project::Project;
 
+const ROWS: &str = "../2/data/volumes/shop_rows/data/file";
+
 fn stack(volumes: &[&str]) -> String {
     let each = |format: fn(&str) -> String| {
         Vec::from_iter(volumes.iter().map(|name| format(name))).join(", ")
@@ -64,8 +66,9 @@ fn a_policy_outlasts_edits_and_rollbacks_and_its_backup_restores_the_stack() {
     assert_eq!(loss(&project, "shop"), "since backup");
 
     deploy(&project, "shop", &["media", "photos", "rows"]);
-    project.run("bramble stack backup shop");
-    assert_eq!(saved(&project, "shop"), "shop_media shop_photos shop_rows");
+    project.lab.wait("the stack is backed up with its new volume", || {
+        saved(&project, "shop") == "shop_media shop_photos shop_rows"
+    });
     project.run("bramble stack rollback shop");
     let backup = project.run("bramble stack backup shop");
     project.run("echo damaged > ../2/data/volumes/shop_rows/data/file");
@@ -89,6 +92,68 @@ fn one_setting_backs_up_present_and_later_applications() {
     project.run("bramble protection disable");
     project.refused("bramble stack backup first", "--to");
     project.run("ls ../1/data/volumes/backups/data/first*.stack.json");
+}
+
+#[test]
+fn the_newest_backup_is_restored_after_a_change_of_target() {
+    let project = Project::new(2);
+    deploy(&project, "shop", &["rows"]);
+    project.run("for it in 1 2; do bramble stack backup shop --to board1/backups:; done");
+    project.run(&format!("echo newer > {ROWS}; bramble stack backup shop --to board2/backups:"));
+    let locations = project.run("bramble stack backups shop --format '{{.Location}}'");
+    assert_eq!(locations, "board2/backups:\nboard1/backups:\nboard1/backups:");
+
+    deploy(&project, "shop", &["photos", "rows"]);
+    let output = project.run("bramble stack restore shop --overwrite 2>&1");
+    assert_eq!(project.run(&format!("cat {ROWS}")), "newer");
+    assert!(output.contains("shop_photos is not in the backup"), "{output}");
+}
+
+#[test]
+fn a_stack_that_started_empty_does_not_hide_its_earlier_backups() {
+    let project = Project::new(2);
+    deploy(&project, "shop", &["rows"]);
+    project.run(&format!("echo precious > {ROWS}"));
+    let good = project.run("bramble stack backup shop --to board1/backups:");
+    project.run("bramble stack rm shop");
+    project.lab.wait("the volume is removed", || {
+        project.lab.try_docker(2, &["volume", "rm", "shop_rows"]).status.success()
+    });
+    deploy(&project, "shop", &["rows"]);
+    project.run("bramble protection enable");
+    let newest = || project.run("bramble stack backups shop -q | head -1");
+    project.lab.wait("the empty volume is backed up", || newest() != good);
+    let empty = newest();
+    project.refused("bramble stack restore shop --overwrite", &format!("--backup {good}"));
+
+    project.run(&format!("bramble stack restore shop --overwrite --backup {good}"));
+    project.lab.wait("the restored data is backed up", || newest() != empty);
+    project.run(&format!("echo damaged > {ROWS}; bramble stack restore shop --overwrite"));
+    assert_eq!(project.run(&format!("cat {ROWS}")), "precious");
+}
+
+#[test]
+fn temporary_volumes_and_read_only_binds_count_as_data() {
+    let project = Project::new(2);
+    project.write("notes/Dockerfile", "FROM busybox\nVOLUME /notes\n");
+    project.run("docker build -t notes notes && docker service create --quiet --name notes notes");
+    assert_eq!(loss(&project, "notes"), "");
+    project.run("bramble exec notes touch /notes/one");
+    assert_eq!(loss(&project, "notes"), "everything");
+
+    let mount = "/srv/bramble-films:/films";
+    let fill = |node| {
+        project.lab.docker(node, &["run", "--rm", "-v", mount, "busybox", "touch", "/films/one"])
+    };
+    fill(2);
+    project.write(
+        "compose.yml",
+        &format!("services: {{app: {{image: busybox, volumes: ['{mount}:ro']}}}}"),
+    );
+    project.run("bramble stack deploy -c compose.yml player && bramble stack protect player");
+    assert_eq!(loss(&project, "player"), "everything");
+    fill(1);
+    assert_eq!(loss(&project, "player"), "nothing");
 }
 
 /// `stack protect` and `stack test-failover` wait for this.

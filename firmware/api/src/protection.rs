@@ -1,6 +1,6 @@
 //! The protection of applications.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{
     Json,
@@ -11,7 +11,10 @@ use axum::{
 use bramble_api_types::protection::{
     BackupSettings, ProtectRequest, ProtectionPlan, ProtectionStatus,
 };
-use bramble_control::{Control, protection};
+use bramble_control::{
+    Control,
+    protection::{self, untracked},
+};
 
 use crate::{
     body::JsonBody,
@@ -26,6 +29,15 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/stacks/{name}/protection-plan", post(protect::<true>))
         .change("/bramble/stacks/{name}/protection", post(protect::<false>).delete(unprotect))
         .change("/bramble/stacks/{name}/failover", post(test_failover))
+        .and_on(Target::Local)
+        .change(untracked::ROUTE, post(untracked_data))
+}
+
+async fn untracked_data(
+    State(control): State<Arc<Control>>,
+    JsonBody(paths): JsonBody<BTreeSet<String>>,
+) -> Json<untracked::Report> {
+    Json(untracked::report(&control, paths).await)
 }
 
 async fn status(State(control): State<Arc<Control>>) -> Result<Json<ProtectionStatus>, ApiError> {

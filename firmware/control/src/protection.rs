@@ -2,6 +2,7 @@
 //! which carries a policy out whether or not the client stays connected.
 
 mod status;
+pub mod untracked;
 
 use std::collections::BTreeSet;
 

@@ -166,7 +166,7 @@ pub async fn disk_usage(control: &Control) -> Vec<Volume> {
 }
 
 /// The containers that use each volume, by name. Exited containers count until they are removed.
-async fn users(control: &Control) -> BTreeMap<String, BTreeSet<String>> {
+pub(crate) async fn users(control: &Control) -> BTreeMap<String, BTreeSet<String>> {
     let mut users = control.engine.volume_users();
     let containers = control.containers.list().into_iter();
     let names = containers.filter_map(|container| {

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
     ClusterState, Command, FILE_LABEL, Feature, Node, NodeState, PathImport, Protection,
-    ProtectionCommand, Service, Volume, path_volume_name,
+    ProtectionCommand, Service, Timestamp, Volume, path_volume_name,
 };
 
-use crate::draft::Draft;
+use crate::{draft::Draft, timing::REBUILD_AFTER};
 
 /// The volume that holds the backups on a chosen node.
 const TARGET_VOLUME: &str = "backups";
@@ -28,7 +28,7 @@ pub(crate) fn reconcile(state: &ClusterState, draft: &mut Draft<'_>) {
         commands.extend(conversions(state));
         let imports = protection.imports.iter().filter(|(_, import)| import.error.is_empty());
         commands.extend(imports.filter_map(|(path, _)| advance_import(state, path)));
-        commands.extend(target_changes(state, protection));
+        commands.extend(target_changes(state, protection, draft));
     }
     commands.into_iter().for_each(|command| draft.last_command(Command::Protection(command)));
 }
@@ -99,7 +99,11 @@ fn advance_import(state: &ClusterState, path: &str) -> Option<ProtectionCommand>
     }
 }
 
-fn target_changes(state: &ClusterState, protection: &Protection) -> Vec<ProtectionCommand> {
+fn target_changes(
+    state: &ClusterState,
+    protection: &Protection,
+    draft: &mut Draft<'_>,
+) -> Vec<ProtectionCommand> {
     let mut wanted = BTreeMap::new();
     for (application, volumes) in applications(state) {
         let needs_target = members(state, application).next().is_some_and(|service| {
@@ -107,7 +111,9 @@ fn target_changes(state: &ClusterState, protection: &Protection) -> Vec<Protecti
                 && state.scheduled_member(service).is_none()
         });
         if needs_target {
-            let target = choose_target(state, &volumes, protection.targets.get(application));
+            let is_lost = |down_since: Timestamp| draft.is_due(down_since + REBUILD_AFTER);
+            let target =
+                choose_target(state, &volumes, protection.targets.get(application), is_lost);
             wanted.extend(target.map(|target| (application, target)));
         }
     }
@@ -119,12 +125,13 @@ fn target_changes(state: &ClusterState, protection: &Protection) -> Vec<Protecti
     changed.into_iter().map(command).collect()
 }
 
-/// A target on another node than the volumes. It changes only for a node with fewer of them, so that
-/// the backups stay together while their node restarts.
+/// A target on another node than the volumes. It changes only for a node with fewer of them, or once
+/// its node has been down so long that it `is_lost`. The backups thus stay together across a restart.
 pub(crate) fn choose_target(
     state: &ClusterState,
     volumes: &[&Volume],
     current: Option<&String>,
+    mut is_lost: impl FnMut(Timestamp) -> bool,
 ) -> Option<String> {
     let target = |node: &Node| format!("{}/{TARGET_VOLUME}:", node.description.hostname);
     let primaries = |node: &Node| volumes.iter().filter(|volume| volume.node == node.id).count();
@@ -136,6 +143,11 @@ pub(crate) fn choose_target(
     });
     match (nodes().find(|node| Some(&target(node)) == current), best) {
         (Some(kept), Some(best)) if primaries(best) < primaries(kept) => Some(target(best)),
+        (Some(kept), Some(best))
+            if kept.status.state == NodeState::Down && is_lost(kept.status.since) =>
+        {
+            Some(target(best))
+        }
         (Some(kept), _) => Some(target(kept)),
         (None, best) => best.map(|node| target(node)),
     }

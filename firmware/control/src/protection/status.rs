@@ -7,8 +7,8 @@ use bramble_api_types::protection::{
     ApplicationStatus, BackupSettings, DataStatus, ProtectionStatus,
 };
 use bramble_cluster::{
-    BackupPolicy, ClusterState, DesiredState, RestartCondition, ServiceMode, StackPolicy,
-    TaskState, Volume,
+    BackupPolicy, ClusterState, DesiredState, NetworkMap, RestartCondition, ServiceMode,
+    StackPolicy, TaskState, Volume,
 };
 use bramble_planner::{
     backup::protection::Loss,
@@ -16,6 +16,7 @@ use bramble_planner::{
     protection::{applications, members},
 };
 
+use super::untracked;
 use crate::{Control, ControlError, backups::protection::Protection, rehearsal, volumes::listing};
 
 /// The cost of a loss, from best to worst.
@@ -29,36 +30,25 @@ enum Cost {
 
 /// Describes all applications that have data or a policy. Runs on the leader.
 pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlError> {
-    let (verdicts, backups) =
-        tokio::join!(rehearsal::survival(control), Protection::survey(control));
+    let (verdicts, backups, untracked) = tokio::join!(
+        rehearsal::survival(control),
+        Protection::survey(control),
+        Box::pin(untracked::losses(control))
+    );
     let (verdicts, state) = (verdicts?, control.cluster.state());
     let (protection, map) =
         (state.protection().cloned().unwrap_or_default(), control.node.network_map());
     let mut all = applications(&state);
-    for stack in protection.stacks.keys().filter(|stack| state.services_of(stack).next().is_some())
-    {
-        all.entry(stack).or_default();
+    let protected =
+        protection.stacks.keys().filter(|stack| state.services_of(stack).next().is_some());
+    for name in protected.chain(untracked.keys()) {
+        all.entry(name).or_default();
     }
-    let cost_of = |volume: &Volume| {
-        let (name, host) = (&volume.copy.name, &volume.hostname);
-        if volume.replication.is_some() && state.redundancy_gap(volume).is_none() {
-            return (Cost::Nothing, "every volume has two copies".to_owned());
-        }
-        let lost = BTreeSet::from([volume.node]);
-        match backups.surviving(&listing::recorded(&map, volume), Loss::Nodes(&lost)) {
-            Some(found) => (
-                Cost::SinceBackup(std::cmp::Reverse(found.created_at.clone())),
-                format!(
-                    "losing {host} loses the changes to {name} since {:.19}Z, when {} was saved in {}",
-                    found.created_at, found.name, found.location
-                ),
-            ),
-            None => (Cost::Everything, format!("losing {host} loses all of {name}")),
-        }
-    };
     let applications = all.into_iter().map(|(name, volumes)| {
         let policy = protection.stacks.get(name);
-        let worst = volumes.iter().map(|volume| cost_of(volume)).max();
+        let costs = volumes.iter().map(|volume| cost_of(&state, &map, &backups, volume));
+        let worst =
+            costs.chain(untracked.get(name).map(|text| (Cost::Everything, text.clone()))).max();
         let (cost, message) =
             worst.unwrap_or_else(|| (Cost::Nothing, "it keeps no data on a node".to_owned()));
         let ids = Vec::from_iter(members(&state, name).map(|service| service.id.to_string()));
@@ -75,7 +65,11 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
             }
             .to_owned(),
             message,
-            obstacle: obstacle.map(|verdict| verdict.reason.clone()).unwrap_or_default(),
+            obstacle: obstacle
+                .map(|verdict| &verdict.reason)
+                .or_else(|| untracked.get(name))
+                .cloned()
+                .unwrap_or_default(),
             is_running: is_running(&state, name),
             volumes: volumes
                 .iter()
@@ -90,6 +84,29 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
             BackupSettings { schedule: Some(schedule), time_zone, target, keep }
         });
     Ok(ProtectionStatus { default, applications })
+}
+
+fn cost_of(
+    state: &ClusterState,
+    map: &NetworkMap,
+    backups: &Protection,
+    volume: &Volume,
+) -> (Cost, String) {
+    let (name, host) = (&volume.copy.name, &volume.hostname);
+    if volume.replication.is_some() && state.redundancy_gap(volume).is_none() {
+        return (Cost::Nothing, "every volume has two copies".to_owned());
+    }
+    let lost = BTreeSet::from([volume.node]);
+    match backups.surviving(&listing::recorded(map, volume), Loss::Nodes(&lost)) {
+        Some(found) => (
+            Cost::SinceBackup(std::cmp::Reverse(found.created_at.clone())),
+            format!(
+                "losing {host} loses the changes to {name} since {:.19}Z, when {} was saved in {}",
+                found.created_at, found.name, found.location
+            ),
+        ),
+        None => (Cost::Everything, format!("losing {host} loses all of {name}")),
+    }
 }
 
 fn is_running(state: &ClusterState, application: &str) -> bool {

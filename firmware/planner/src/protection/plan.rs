@@ -146,7 +146,7 @@ pub fn plan(
             Some(member) => member.spec.labels.clone(),
             None => {
                 let kept = state.protection().and_then(|protection| protection.targets.get(stack));
-                plan.policy.backup.labels(choose_target(&state, &volumes, kept).as_ref())
+                plan.policy.backup.labels(choose_target(&state, &volumes, kept, |_| false).as_ref())
             }
         };
         plan.backup =

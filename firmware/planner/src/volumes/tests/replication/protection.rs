@@ -2,11 +2,14 @@
 
 use bramble_cluster::{
     BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupPolicy, DesiredState, ProtectionCommand, STACK_LABEL,
-    StackPolicy, TaskSpec,
+    StackPolicy, TaskSpec, operation::Restore,
 };
 
 use super::*;
-use crate::protection::plan::{Action, Facts, Plan, plan};
+use crate::{
+    operation::{RestorePlanner, WantedVolume},
+    protection::plan::{Action, Facts, Plan, plan},
+};
 
 const PATH: &str = "/opt/app";
 const PATH_VOLUME: &str = "path.opt.app";
@@ -149,4 +152,26 @@ fn an_excluded_volume_ties_the_stack_and_a_cache_does_not() {
     site.world.lose(2);
     site.converge();
     assert_eq!(site.nodes(service), [second]);
+}
+
+#[test]
+fn backups_wait_for_a_reboot_of_their_node_but_not_for_a_lost_one() {
+    let (mut site, service) = Site::shop(&["rows"]);
+    site.request(StackPolicy { replicates: false, ..policy() });
+    site.run();
+    site.world.lose(1);
+    site.run();
+    assert_eq!(site.backup_label(service, BACKUP_TARGET_LABEL).unwrap(), "pi-1/backups:");
+    site.world.pass(REBUILD_AFTER);
+    site.run();
+    assert_eq!(site.backup_label(service, BACKUP_TARGET_LABEL).unwrap(), "pi-3/backups:");
+}
+
+#[test]
+fn a_volume_that_no_service_mounts_is_restored_beside_its_stack() {
+    let (site, _) = Site::shop(&["rows"]);
+    let labels = [(STACK_LABEL.to_owned(), "shop".to_owned())].into();
+    let wanted = WantedVolume { name: "photos".to_owned(), labels, ..WantedVolume::default() };
+    let planned = RestorePlanner::new(&site.world.state, None).plan(&[wanted], Restore::default());
+    assert_eq!(planned.unwrap().parts()[0].node, id(2));
 }
