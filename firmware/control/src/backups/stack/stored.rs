@@ -132,19 +132,23 @@ pub(super) fn assemble(
     views: &Views,
     stack: Option<&str>,
 ) -> StackBackupList {
-    let mut manifests = BTreeMap::new();
+    // Backups to two nodes within a second can have the same name.
+    let mut manifests = BTreeMap::<_, BTreeMap<_, _>>::new();
     for (node, view) in views {
         for (file, header) in &view.manifests {
-            let best = manifests.entry(file).or_insert(None);
-            *best = best.or_else(|| Some((*node, header.as_ref()?)));
+            let by_time = manifests.entry(file).or_default();
+            if let Some(header) = header {
+                by_time.entry(&header.contents.created_at).or_insert((*node, header));
+            }
         }
     }
     let mut list = StackBackupList::default();
-    for (file, found) in manifests {
-        let Some((node, Header { format, contents })) = found else {
-            list.warnings.push(format!("the manifest {file} in {location} is damaged"));
-            continue;
-        };
+    for (file, _) in manifests.iter().filter(|(_, readable)| readable.is_empty()) {
+        list.warnings.push(format!("the manifest {file} in {location} is damaged"));
+    }
+    for (node, Header { format, contents }) in
+        manifests.into_values().flat_map(BTreeMap::into_values)
+    {
         if stack.is_some_and(|stack| stack != contents.stack) {
             continue;
         }
