@@ -12,6 +12,19 @@ fn deploy(cluster: &Cluster) {
     cluster.deploy("app", &format!("services:\n  db:\n{service}volumes: {{data: {{}}}}\n"));
 }
 
+fn status(cluster: &Cluster) -> String {
+    cluster.bramble("protection ls --format {{.Name}}:{{.FailsOver}}:{{.Loss}}")
+}
+
+/// Returns the primary once an owner would trust the copies. Their verification continues for
+/// minutes under emulation, so the next fault interrupts it.
+fn wait_until_protected(cluster: &Cluster) -> u8 {
+    cluster.wait_for_write();
+    cluster.wait_for_voters();
+    cluster.wait("the stack can fail over", || status(cluster).trim() == "app:yes:nothing");
+    cluster.wait_for_write()
+}
+
 #[test]
 fn a_protected_stack_survives_a_power_cut_a_handover_and_the_end_of_its_policy() {
     let mut cluster = Cluster::start_on_disks(fresh_seed(), &[1, 2]);
@@ -19,19 +32,15 @@ fn a_protected_stack_survives_a_power_cut_a_handover_and_the_end_of_its_policy()
     fs::create_dir(cluster.segment.folder().join("uploads")).expect("a directory");
     deploy(&cluster);
     cluster.wait("rows are written", || cluster.rows() >= 20);
-    let status = |cluster: &Cluster| {
-        cluster.bramble("protection ls --format {{.Name}}:{{.FailsOver}}:{{.Loss}}")
-    };
     assert_eq!(status(&cluster).trim(), "app:no:everything");
 
     let tasks = cluster.ledger.state().tasks;
     let output = cluster.bramble("stack protect --yes app");
     println!("{output}");
     assert!(output.contains("Failover: yes"));
-    let primary = cluster.settle();
+    let primary = wait_until_protected(&cluster);
     assert_eq!(cluster.ledger.state().tasks, tasks + 1, "the stack stops once");
     cluster.audit();
-    assert_eq!(status(&cluster).trim(), "app:yes:nothing");
 
     let device = cluster.device_of_disk(primary);
     println!("cutting the power of board{primary}");
@@ -41,7 +50,7 @@ fn a_protected_stack_survives_a_power_cut_a_handover_and_the_end_of_its_policy()
     assert_eq!(status(&cluster).trim().split(':').nth(1), Some("no"));
     cluster.boards.get_mut(&primary).expect("a node").swap_disks();
     cluster.repair();
-    cluster.settle();
+    wait_until_protected(&cluster);
     assert_ne!(
         cluster.until("the disk is listed", || cluster.device_of_disk(primary)),
         device.expect("a disk")
@@ -49,7 +58,7 @@ fn a_protected_stack_survives_a_power_cut_a_handover_and_the_end_of_its_policy()
 
     deploy(&cluster);
     println!("{}", cluster.bramble("stack test-failover app"));
-    assert_eq!(cluster.settle(), primary);
+    assert_eq!(wait_until_protected(&cluster), primary);
     cluster.audit();
 
     println!("{}", cluster.bramble("stack unprotect app"));
