@@ -159,12 +159,15 @@ fn backups_wait_for_a_reboot_of_their_node_but_not_for_a_lost_one() {
     let (mut site, service) = Site::shop(&["rows"]);
     site.request(StackPolicy { replicates: false, ..policy() });
     site.run();
-    site.world.lose(1);
-    site.run();
-    assert_eq!(site.backup_label(service, BACKUP_TARGET_LABEL).unwrap(), "pi-1/backups:");
-    site.world.pass(REBUILD_AFTER);
+    // Node 1 is the leader, which is never down.
+    let target = ProtectionCommand::SetTarget("shop".to_owned(), Some("pi-3/backups:".to_owned()));
+    site.world.apply(vec![Command::Protection(target)]);
+    site.world.lose(3);
     site.run();
     assert_eq!(site.backup_label(service, BACKUP_TARGET_LABEL).unwrap(), "pi-3/backups:");
+    site.world.pass(REBUILD_AFTER);
+    site.run();
+    assert_eq!(site.backup_label(service, BACKUP_TARGET_LABEL).unwrap(), "pi-1/backups:");
 }
 
 #[test]
