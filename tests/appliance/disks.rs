@@ -55,7 +55,8 @@ impl Home {
     #[track_caller]
     fn run(&self, line: &str) -> String {
         let (is_success, output) = self.shell(line);
-        assert!(is_success, "{line}: {output}");
+        let state = "bramble disk ls; bramble volume ls; bramble why";
+        assert!(is_success, "{line}: {output}\n{}", self.shell(state).1);
         output.trim().to_owned()
     }
 
