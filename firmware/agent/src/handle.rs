@@ -184,7 +184,6 @@ impl Agent {
             outbox: outbox.clone(),
             orders: orders.clone(),
             describe: Arc::clone(&surroundings.describe),
-            described,
             images: listing,
             listed: listed_sender,
             vitals: vitals.clone(),

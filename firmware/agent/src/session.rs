@@ -63,8 +63,6 @@ pub(crate) struct Session {
     pub(crate) prefetches: Prefetches,
     pub(crate) orders: Orders,
     pub(crate) describe: Describe,
-    /// The description that was last sent.
-    pub(crate) described: NodeDescription,
     pub(crate) images: watch::Receiver<Listing>,
     /// The number of the last committed image listing.
     pub(crate) listed: watch::Sender<u64>,
@@ -98,9 +96,8 @@ impl Session {
         }
     }
 
-    fn search(&mut self) -> Search {
-        self.described = (self.describe)();
-        let hello = Hello { instance: self.instance, description: self.described.clone() };
+    fn search(&self) -> Search {
+        let hello = Hello { instance: self.instance, description: (self.describe)() };
         Box::pin(find(Arc::clone(&self.dial), hello, self.managers.clone()))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
-use bramble_cluster::{Assignment, NetworkMap, TaskReport, Timestamp};
+use bramble_cluster::{Assignment, NetworkMap, NodeDescription, TaskReport, Timestamp};
 use bramble_peering::{
     Pulse,
     session::{LeaderMessage, NodeMessage, Receiver, Sender, SessionError, Welcome},
@@ -38,6 +38,8 @@ pub(super) enum Ended {
 pub(super) struct Open<'a> {
     session: &'a mut Session,
     welcome: Welcome,
+    /// The description that this leader last received.
+    described: NodeDescription,
     sender: Sender<NodeMessage>,
     receiver: Receiver<LeaderMessage>,
     /// The last heartbeat's number. `sent` holds the send times of outstanding heartbeats.
@@ -65,6 +67,7 @@ impl<'a> Open<'a> {
         Self {
             session,
             welcome: found.welcome,
+            described: found.description,
             sender: found.sender,
             receiver: found.receiver,
             number: 0,
@@ -228,10 +231,10 @@ impl<'a> Open<'a> {
     /// Sends the node description if it has changed, for example its addresses.
     async fn describe(&mut self) -> Result<(), Ended> {
         let description = (self.session.describe)();
-        if description == self.session.described {
+        if description == self.described {
             return Ok(());
         }
-        self.session.described.clone_from(&description);
+        self.described.clone_from(&description);
         self.send(NodeMessage::Describe(description)).await
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use bramble_cluster::{NodeId, Peer};
+use bramble_cluster::{NodeDescription, NodeId, Peer};
 use bramble_peering::{
     Dial,
     session::{
@@ -32,6 +32,8 @@ const PAUSE_MOST: Duration = Duration::from_secs(2);
 /// A session that was opened.
 pub(super) struct Found {
     pub(super) welcome: Welcome,
+    /// The description in its hello.
+    pub(super) description: NodeDescription,
     pub(super) sender: Sender<NodeMessage>,
     pub(super) receiver: Receiver<LeaderMessage>,
 }
@@ -160,9 +162,10 @@ async fn ask(dial: Dial, peer: Peer, hello: Hello) -> Answer {
         Err(error) => return Answer::Failed { reason: error.to_string() },
     };
     let (mut sender, mut receiver) = node_side(stream);
+    let description = hello.description.clone();
     match greet(&mut sender, &mut receiver, hello).await {
         Ok(Some(LeaderMessage::Welcome(welcome))) => {
-            Answer::Opened(Box::new(Found { welcome, sender, receiver }))
+            Answer::Opened(Box::new(Found { welcome, description, sender, receiver }))
         }
         Ok(Some(LeaderMessage::NotLeader { leader, managers })) => {
             Answer::Elsewhere { leader, managers }

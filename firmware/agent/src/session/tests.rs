@@ -46,7 +46,8 @@ struct World {
     listed: watch::Receiver<u64>,
     running: JoinHandle<Infallible>,
     _run: tempfile::TempDir,
-    _vitals: watch::Sender<Vitals>,
+    vitals: watch::Sender<Vitals>,
+    description: watch::Sender<NodeDescription>,
 }
 
 impl Drop for World {
@@ -91,6 +92,7 @@ fn world(count: u128, dead: u128) -> World {
     let (images, images_receiver) = watch::channel(Listing::default());
     let (listed_sender, listed) = watch::channel(0);
     let (leaving, is_leaving) = watch::channel(false);
+    let (description, described) = watch::channel(NodeDescription::default());
     let session = Session {
         prefetches: Default::default(),
         dial,
@@ -98,8 +100,7 @@ fn world(count: u128, dead: u128) -> World {
         managers: managers.clone(),
         outbox: outbox.clone(),
         orders: orders.clone(),
-        describe: Arc::new(NodeDescription::default),
-        described: NodeDescription::default(),
+        describe: Arc::new(move || described.borrow().clone()),
         images: images_receiver,
         listed: listed_sender,
         vitals,
@@ -116,7 +117,8 @@ fn world(count: u128, dead: u128) -> World {
         listed,
         running: tokio::spawn(session.run()),
         _run: run,
-        _vitals: vitals_sender,
+        vitals: vitals_sender,
+        description,
     }
 }
 
@@ -317,6 +319,27 @@ async fn a_leader_that_answers_again_is_kept() {
     let hung_up = timeout(SOON, receiver.receive()).await.expect("in time");
     assert!(matches!(hung_up, Ok(None)), "{hung_up:?}");
     assert_eq!(world.orders.subscribe().borrow().leader, Some(peer(1).id));
+}
+
+#[tokio::test]
+async fn a_slow_leader_learns_of_a_change_that_an_abandoned_search_carried() {
+    let mut world = world(1, 99);
+    let mut leader = world.welcomed(1, 1).await;
+    leader.heartbeat().await;
+    world.description.send_modify(|description| description.hostname = "renamed".to_owned());
+    let search = world.asked(1).await;
+    assert_eq!(search.hello.description.hostname, "renamed");
+    world.vitals.send_modify(|_| {});
+    let described = async {
+        loop {
+            match leader.receive().await {
+                NodeMessage::Describe(description) => return description.hostname,
+                NodeMessage::Heartbeat { number, .. } => leader.answer(number).await,
+                _ => {}
+            }
+        }
+    };
+    assert_eq!(timeout(SOON, described).await.expect("the change is sent"), "renamed");
 }
 
 #[tokio::test]
