@@ -152,6 +152,10 @@ fn temporary_volumes_and_read_only_binds_count_as_data() {
     );
     project.run("bramble stack deploy -c compose.yml player && bramble stack protect player");
     assert_eq!(loss(&project, "player"), "everything");
+    project.lab.cut(2);
+    assert_eq!(loss(&project, "player"), "unknown");
+    project.lab.heal(2);
+    project.lab.wait("the node answers", || loss(&project, "player") == "everything");
     fill(1);
     assert_eq!(loss(&project, "player"), "nothing");
 }

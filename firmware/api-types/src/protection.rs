@@ -90,7 +90,7 @@ pub struct ApplicationStatus {
     pub name: String,
     /// Whether it has a policy of its own.
     pub is_protected: bool,
-    /// The worst cost of losing one node: `nothing`, `since_backup` or `everything`.
+    /// The worst cost of losing one node: `nothing`, `since_backup`, `unknown` or `everything`.
     pub loss: String,
     /// That cost in words, with the volume and the backup.
     pub message: String,

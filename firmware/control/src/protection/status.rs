@@ -16,7 +16,7 @@ use bramble_planner::{
     protection::{applications, members},
 };
 
-use super::untracked;
+use super::untracked::{self, Finding};
 use crate::{Control, ControlError, backups::protection::Protection, rehearsal, volumes::listing};
 
 /// The cost of a loss, from best to worst.
@@ -25,6 +25,7 @@ enum Cost {
     Nothing,
     /// The time of the backup, oldest last.
     SinceBackup(std::cmp::Reverse<String>),
+    Unknown,
     Everything,
 }
 
@@ -47,8 +48,11 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
     let applications = all.into_iter().map(|(name, volumes)| {
         let policy = protection.stacks.get(name);
         let costs = volumes.iter().map(|volume| cost_of(&state, &map, &backups, volume));
-        let worst =
-            costs.chain(untracked.get(name).map(|text| (Cost::Everything, text.clone()))).max();
+        let outside = untracked.get(name).map(|(finding, text)| match finding {
+            Finding::Unknown => (Cost::Unknown, text.clone()),
+            Finding::Unsaved => (Cost::Everything, text.clone()),
+        });
+        let worst = costs.chain(outside).max();
         let (cost, message) =
             worst.unwrap_or_else(|| (Cost::Nothing, "it keeps no data on a node".to_owned()));
         let ids = Vec::from_iter(members(&state, name).map(|service| service.id.to_string()));
@@ -61,13 +65,14 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
             loss: match cost {
                 Cost::Nothing => "nothing",
                 Cost::SinceBackup(_) => "since_backup",
+                Cost::Unknown => "unknown",
                 Cost::Everything => "everything",
             }
             .to_owned(),
             message,
             obstacle: obstacle
                 .map(|verdict| &verdict.reason)
-                .or_else(|| untracked.get(name))
+                .or_else(|| untracked.get(name).map(|(_, text)| text))
                 .cloned()
                 .unwrap_or_default(),
             is_running: is_running(&state, name),

@@ -51,8 +51,17 @@ pub async fn report(control: &Control, mut paths: BTreeSet<String>) -> Report {
     .await
 }
 
+/// What is known about an application's data outside the catalog. The worst is last.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Finding {
+    /// A node that may have some did not answer.
+    Unknown,
+    /// One node has some.
+    Unsaved,
+}
+
 /// What the loss of a node would destroy, by application. Runs on the leader.
-pub(super) async fn losses(control: &Control) -> BTreeMap<String, String> {
+pub(super) async fn losses(control: &Control) -> BTreeMap<String, (Finding, String)> {
     let state = control.cluster.state();
     let services = || state.services().values();
     let paths: BTreeSet<_> = services().flat_map(|service| inputs(&state, service)).collect();
@@ -63,9 +72,21 @@ pub(super) async fn losses(control: &Control) -> BTreeMap<String, String> {
     let responses = join_all(requests).await;
     let reports = Vec::from_iter(responses.into_iter().flatten().flatten());
     let losses = services().filter_map(|service| {
-        Some((service.spec.application().to_owned(), loss(&state, service, &reports)?))
+        let found =
+            loss(&state, service, &reports).map(|text| (Finding::Unsaved, text)).or_else(|| {
+                let host = state.hostname(silent_node(&state, service, &reports)?);
+                Some((
+                    Finding::Unknown,
+                    format!(
+                        "{host} did not answer, and may have data of {} without a backup",
+                        service.spec.name
+                    ),
+                ))
+            });
+        Some((service.spec.application().to_owned(), found?))
     });
-    losses.collect()
+    // The last entry of each application remains.
+    BTreeSet::from_iter(losses).into_iter().collect()
 }
 
 async fn of_node(
@@ -99,6 +120,21 @@ fn loss(state: &ClusterState, service: &Service, reports: &[(NodeId, Report)]) -
         let (Some((node, _)), None) = (holders.next(), holders.next()) else { return None };
         let host = state.hostname(*node);
         Some(format!("losing {host} loses all of {path}: backups leave out read-only bind mounts"))
+    })
+}
+
+/// A node without a report that runs a task of the service, or may have a path that no other has.
+fn silent_node(
+    state: &ClusterState,
+    service: &Service,
+    reports: &[(NodeId, Report)],
+) -> Option<NodeId> {
+    let is_missing = |path: &String| reports.iter().all(|(_, report)| !report.paths.contains(path));
+    let lacks_input = inputs(state, service).iter().any(is_missing);
+    let members = state.task_nodes().filter(|node| !node.has_left).map(|node| node.id);
+    members.filter(|node| reports.iter().all(|(id, _)| id != node)).find(|node| {
+        lacks_input
+            || state.tasks_of(service.id).any(|task| task.node == Some(*node) && state.runs(task))
     })
 }
 
