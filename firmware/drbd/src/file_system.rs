@@ -8,7 +8,7 @@ use std::{
 };
 
 use rustix::{
-    fs::{StatVfsMountFlags, statvfs},
+    fs::{StatVfs, StatVfsMountFlags, statvfs},
     mount::{MountFlags, UnmountFlags},
 };
 
@@ -40,10 +40,13 @@ pub struct Usage {
 
 /// [`Usage::percent`] for the file system that holds `path`.
 pub fn used_percent(path: &Path) -> Result<u8> {
-    let space = statvfs(path).context("measure", path)?;
+    Ok(percent_of(&statvfs(path).context("measure", path)?))
+}
+
+fn percent_of(space: &StatVfs) -> u8 {
     let used = |free: u64, all: u64| all.saturating_sub(free) * 100 / all.max(1);
     let percent = used(space.f_bavail, space.f_blocks).max(used(space.f_ffree, space.f_files));
-    Ok(percent.try_into().unwrap_or(100))
+    percent.try_into().unwrap_or(100)
 }
 
 pub(crate) fn usage(minor: u32) -> Result<Option<Usage>> {
@@ -52,7 +55,7 @@ pub(crate) fn usage(minor: u32) -> Result<Option<Usage>> {
     // Since Linux 6.6, `errors=remount-ro` no longer sets the mount's flag.
     let errors = fs::read_to_string(format!("/sys/fs/ext4/drbd{minor}/errors_count"));
     Ok(Some(Usage {
-        percent: used_percent(&point)?,
+        percent: percent_of(&space),
         is_read_only: space.f_flag.contains(StatVfsMountFlags::RDONLY)
             || errors.is_ok_and(|count| count.trim() != "0"),
     }))
