@@ -128,7 +128,7 @@ impl Inventory<'_> {
             return None;
         }
         let destination = join(&new.name, new.subpath);
-        if has_files && self.is_rollback {
+        if has_files && self.is_rollback && *origin == Origin::Current {
             return Some(format!(
                 "{service}: {target} returns to {destination}, without the later writes to {source}"
             ));
