@@ -10,7 +10,7 @@ mod stopped;
 use std::{fs, io, path::PathBuf};
 
 use bramble_cluster::{
-    BackupTarget, VolumeCopy, chain, has_shared_options,
+    BackupRule, BackupTarget, VolumeCopy, chain, has_shared_options,
     operation::{RestorePart, RestoreSource},
 };
 use bramble_containers::{HeldVolume, HoldError, Replacement, VisitedVolume, probe_volume};
@@ -188,7 +188,7 @@ impl StagedVolume {
         self.backups.engine.keeper().recheck_volumes();
         if is_committed && self.part.existing.is_some() {
             self.backups.set_awaiting_dump(&self.part.name, false).await?;
-            self.request_backup().await;
+            self.request_backup().boxed().await;
         }
         restarted
     }
@@ -196,6 +196,12 @@ impl StagedVolume {
     /// Makes a backup due if the data came from another volume, so that none of its own has it. Other
     /// restores do not, because each would expire a backup that the owner may want to try next.
     async fn request_backup(&self) {
+        let source = self.backups.source(&self.part.name).await.ok();
+        let rule = source.and_then(|source| BackupRule::of(&source.labels).ok()?);
+        // It would expire the only backup of the overwritten data.
+        if rule.is_none_or(|rule| rule.keep < 2) {
+            return;
+        }
         let origin = match &self.part.source {
             RestoreSource::Offsite { volume, .. } => Some(*volume),
             source => source.backup_name().and_then(|name| name.volume),
