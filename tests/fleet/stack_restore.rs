@@ -112,6 +112,25 @@ mod extended {
     use super::{REPOSITORY, SAVED, Site, deploy, read, remove, write};
 
     #[test]
+    fn an_offsite_backup_of_a_stack_that_started_empty_is_not_the_default() {
+        let disk = tempfile::tempdir().unwrap();
+        let site = Site::new(1, disk.path());
+        let project = &site.project;
+        deploy(&site, 1);
+        project.run(&format!("bramble offsite enable {REPOSITORY} --key-file disk/key"));
+        remove(&site);
+        project.run(&format!(
+            "docker volume rm shop_data && {} && bramble offsite run",
+            super::DEPLOY
+        ));
+        let restore = "bramble stack restore shop --offsite --overwrite";
+        let refusal = project.refused(restore, "shop_data was created again");
+        let earlier = &refusal.split("--backup ").nth(1).unwrap()[..8];
+        project.run(&format!("{restore} --backup {earlier}"));
+        assert_eq!(read(&site, "shop"), SAVED);
+    }
+
+    #[test]
     fn a_stack_returns_after_the_loss_of_its_node_and_of_the_cluster() {
         let disk = tempfile::tempdir().unwrap();
         let repository = format!("{REPOSITORY} --key-file disk/key");

@@ -1,6 +1,7 @@
 //! Backup decisions: which volumes to back up, when, which files to delete and which to restore.
 
 mod capture;
+pub mod fresh_start;
 pub mod offsite;
 pub mod protection;
 mod retention;

@@ -4,7 +4,6 @@
 //! starts, the only change is that images are imported.
 
 mod copy;
-mod fresh_start;
 mod saved;
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};

@@ -1,8 +1,11 @@
 //! Reads one stack from an off-site backup of the whole cluster.
 
 use bramble_api_types::{json::rfc3339, stack_restore::StackRestore};
-use bramble_cluster::{ClusterState, OffsiteRepository, Timestamp};
-use bramble_planner::backup::offsite::{backups, descends_from, select};
+use bramble_cluster::{ClusterState, OffsiteRepository, Timestamp, Volume};
+use bramble_planner::backup::{
+    fresh_start,
+    offsite::{Backup, backups, descends_from, select},
+};
 use bramble_recovery::decode_state;
 use bramble_storage::backup::offsite::Restic;
 use tokio::io::AsyncRead;
@@ -43,13 +46,15 @@ impl OffsiteStack {
         let all = backups(&restic.snapshots().await?);
         let id = request.backup.as_deref().unwrap_or_default();
         let cluster = &select(&all, id, &remote.cluster).map_err(ControlError::Missing)?.cluster;
-        for backup in &all {
-            if backup.cluster != *cluster || !backup.id.starts_with(id) {
-                continue;
-            }
-            let manifest = Manifest::read(&restic, &backup.id).await?;
-            let state = decode_state(&restic.read(&manifest.state, STATE_FILE).await?)?.into_view();
+        let own = Vec::from_iter(
+            all.iter().filter(|backup| backup.cluster == *cluster && backup.id.starts_with(id)),
+        );
+        for (index, backup) in own.iter().enumerate() {
+            let (manifest, state) = read(&restic, backup).await?;
             if state.services_of(stack).next().is_some() {
+                let mut history = vec![contents(backup, &state, stack)];
+                history.extend(previous_contents(&restic, &own[index + 1..], stack).await);
+                fresh_start::check(&state, &history).map_err(ControlError::Conflict)?;
                 let origin =
                     format!("off-site backup {:.8} of {}", backup.id, rfc3339(backup.created_at));
                 let stack = stack.to_owned();
@@ -72,12 +77,8 @@ impl OffsiteStack {
     /// The stack's volumes, and the backup's warnings about them. Fails if one could not be saved.
     pub(crate) fn volumes(&self) -> Result<(Vec<WantedVolume>, Vec<String>), ControlError> {
         let (mut volumes, mut warnings) = (Vec::new(), Vec::new());
-        for volume in self.state.volumes().all().values() {
+        for volume in volumes_of(&self.state, &self.stack) {
             let name = &volume.copy.name;
-            let users = self.state.services_using(volume);
-            if !users.iter().any(|service| service.spec.stack() == Some(&self.stack)) {
-                continue;
-            }
             // Warnings are the only record of a failure that every release writes.
             let names_it = |text: &&String| {
                 [" on ", " is missing", " has the data", " was saved"]
@@ -129,4 +130,39 @@ impl OffsiteStack {
     ) -> Result<impl AsyncRead + Send + Unpin + use<>, ControlError> {
         Ok(self.restic.download(snapshot, IMAGE_FILE).await?)
     }
+}
+
+async fn read(restic: &Restic, backup: &Backup) -> Result<(Manifest, ClusterState), ControlError> {
+    let manifest = Manifest::read(restic, &backup.id).await?;
+    let state = decode_state(&restic.read(&manifest.state, STATE_FILE).await?)?.into_view();
+    Ok((manifest, state))
+}
+
+/// The newest of `older` that has the stack. A damaged backup must not prevent the restore of another.
+async fn previous_contents(
+    restic: &Restic,
+    older: &[&Backup],
+    stack: &str,
+) -> Option<fresh_start::Contents> {
+    for backup in older {
+        if let Ok((_, state)) = read(restic, backup).await
+            && state.services_of(stack).next().is_some()
+        {
+            return Some(contents(backup, &state, stack));
+        }
+    }
+    None
+}
+
+fn contents(backup: &Backup, state: &ClusterState, stack: &str) -> fresh_start::Contents {
+    let copies = volumes_of(state, stack).into_iter().map(|volume| volume.copy.clone());
+    let volumes = copies.map(|copy| (copy.name, Some(copy.id), copy.labels)).collect();
+    fresh_start::Contents { backup: format!("{:.8}", backup.id), volumes }
+}
+
+fn volumes_of<'a>(state: &'a ClusterState, stack: &str) -> Vec<&'a Volume> {
+    let is_used = |volume: &&Volume| {
+        state.services_using(volume).iter().any(|service| service.spec.stack() == Some(stack))
+    };
+    state.volumes().all().values().map(AsRef::as_ref).filter(is_used).collect()
 }

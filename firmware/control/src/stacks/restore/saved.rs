@@ -8,13 +8,13 @@ use bramble_api_types::{
     stack_restore::StackRestore,
 };
 use bramble_cluster::{
-    BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, ClusterState, Digest, NodeId, NodeState,
-    OffsiteRepository,
+    BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, BackupName, ClusterState, Digest, NodeId,
+    NodeState, OffsiteRepository,
 };
+use bramble_planner::backup::fresh_start;
 use tokio::io::AsyncRead;
 use tokio_util::io::StreamReader;
 
-use super::fresh_start;
 use crate::{
     Control, ControlError,
     backups::{
@@ -89,7 +89,10 @@ async fn open_stored(
     let origin = format!("backup {}", contents.name);
     let mut warnings = Vec::new();
     if request.backup.is_none() {
-        let replaced = fresh_start::check(&control.cluster.state(), &contents, &list.backups[1..]);
+        let replaced = fresh_start::check(
+            &control.cluster.state(),
+            &Vec::from_iter(list.backups.iter().map(volumes_in)),
+        );
         warnings.extend(replaced.map_err(ControlError::Conflict)?);
         // A backup that cannot be read may be newer than this one.
         warnings.extend(list.warnings);
@@ -114,6 +117,14 @@ async fn open_stored(
         });
     }
     Ok((saved, Images::Stored(Box::new(backup))))
+}
+
+fn volumes_in(backup: &StackBackup) -> fresh_start::Contents {
+    let volumes = backup.contents.volumes.iter().map(|volume| {
+        let series = BackupName::parse(&volume.file).and_then(|name| name.volume);
+        (volume.name.clone(), series, volume.labels.clone())
+    });
+    fresh_start::Contents { backup: backup.contents.name.clone(), volumes: volumes.collect() }
 }
 
 async fn open_offsite(
