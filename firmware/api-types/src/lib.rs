@@ -39,6 +39,7 @@ pub mod service;
 pub mod stack;
 pub mod stack_backup;
 pub mod stack_restore;
+pub mod stack_update;
 pub mod storage;
 pub mod submitted;
 pub mod swarm;

@@ -27,6 +27,8 @@ pub struct OperationStatus {
     pub progress: Vec<String>,
     /// Why it failed or is being undone.
     pub error: Option<String>,
+    /// Why an update waits for the owner to accept or cancel it.
+    pub question: Option<String>,
 }
 
 /// Whether an operation has ended, and how.

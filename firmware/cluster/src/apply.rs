@@ -20,6 +20,7 @@ mod rollback;
 mod services;
 mod stacks;
 mod tasks;
+mod update;
 mod volumes;
 
 use std::sync::Arc;
@@ -151,6 +152,7 @@ impl ClusterState {
             Command::DeployStack(deployment) => self.deploy_stack(deployment, stamp),
             Command::Protection(command) => self.apply_protection(command, stamp),
             Command::Disk(command) => self.apply_disk(command, stamp),
+            Command::SetUpdateSettings(name, settings) => self.set_update_settings(name, settings),
             Command::SetStackOwner { name, owner } => self.set_stack_owner(name, *owner),
             Command::SetStackStopped { name, is_stopped } => {
                 self.set_stack_stopped(name, *is_stopped, stamp)

@@ -373,6 +373,8 @@ pub enum Command {
     Protection(crate::ProtectionCommand),
     /// Changes the disks and shares. See [`crate::Feature::Disks`].
     Disk(crate::DiskCommand),
+    /// Replaces the update settings of a stored stack. See [`crate::Feature::Updates`].
+    SetUpdateSettings(String, Box<crate::UpdateSettings>),
 }
 
 /// A node to admit.

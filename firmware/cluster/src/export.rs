@@ -72,7 +72,12 @@ impl ClusterState {
             networks: copies(networks.all()),
             documents: copies(documents.all()),
             services: services
-                .map(|service| Service { prefetches: BTreeMap::new(), is_held: false, ..service })
+                .map(|service| Service {
+                    prefetches: BTreeMap::new(),
+                    is_held: false,
+                    is_gated: false,
+                    ..service
+                })
                 .collect(),
             stacks: copies(stacks),
             volumes: volumes.filter_map(|volume| self.volume_definition(volume)).collect(),

@@ -45,6 +45,8 @@ pub enum Feature {
     Disks,
     /// Tasks that outlive a failing first health check, and answer to their container name.
     ComposeTasks,
+    /// Updates with a checkpoint, and services that are closed to clients.
+    Updates,
 }
 
 /// A member's release lacks a feature.
@@ -74,6 +76,7 @@ impl Feature {
             Self::Disks | Self::ComposeTasks => {
                 Command::Disk(crate::DiskCommand::Remove(String::new()))
             }
+            Self::Updates => Command::SetUpdateSettings(String::new(), Box::default()),
             Self::Offsite => Command::Offsite(OffsiteCommand::Disable),
             Self::OffsiteVolumes => {
                 let volumes = [Default::default()].into();
@@ -120,6 +123,7 @@ impl fmt::Display for Feature {
             Self::Protection => "protection policies",
             Self::Disks => "disks and shares",
             Self::ComposeTasks => "Compose's task life cycle",
+            Self::Updates => "updates with a checkpoint",
             Self::Offsite => "off-site backups",
             Self::OffsiteVolumes => "off-site status for each volume",
             Self::Ingress => "ingress",

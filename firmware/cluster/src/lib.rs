@@ -100,6 +100,7 @@ mod task;
 pub mod template;
 mod time;
 mod tmpfs;
+mod update_settings;
 mod vitals;
 mod volume;
 mod volume_queries;
@@ -187,6 +188,7 @@ pub use subnet::{ParseSubnetError, Subnet};
 pub use table::{Named, Objects};
 pub use task::{DesiredState, Origin, Restarts, Slot, Task, TaskCause, TaskState, TaskStatus};
 pub use time::{Timestamp, Version};
+pub use update_settings::{UpdateSettings, UpdateWindow};
 pub use vitals::Vitals;
 pub use volume::{
     DIRECTORY_LABEL, Migration, MigrationPhase, Volume, VolumeCopy, VolumeState, VolumeSurvey,

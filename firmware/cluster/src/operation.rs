@@ -5,6 +5,7 @@
 
 mod restore;
 mod rollback;
+mod update;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -12,8 +13,10 @@ use serde::{Deserialize, Serialize};
 
 pub use self::restore::{BackupForm, Import, PartAction, Restore, RestorePart, RestoreSource};
 pub use self::rollback::Rollback;
+pub use self::update::{Baseline, CHECKPOINT_LIFETIME, Check, Update};
 use crate::{
-    ClusterState, OperationId, ServiceSpec, StackDeployment, Timestamp, Version, VolumeCopy,
+    ClusterState, OperationId, SCHEDULE_LABEL, ServiceSpec, StackDeployment, Timestamp, Version,
+    VolumeCopy,
 };
 
 /// Work on one application.
@@ -52,6 +55,8 @@ pub enum Work {
     Import(Import),
     /// Returns a stack to an earlier state, on request or if a deployment fails.
     Rollback(Rollback),
+    /// Tries a new version of a stack, and restores its images and data if that fails.
+    Update(Box<Update>),
 }
 
 /// The phases of an operation. Variants are only ever appended.
@@ -72,6 +77,8 @@ pub enum Phase {
     Finishing,
     /// It has ended. Nodes that were down clean up when they return.
     Finished,
+    /// The new version of an update runs, closed to clients.
+    Trying,
 }
 
 /// A change to operations. Variants are only ever appended.
@@ -97,6 +104,10 @@ pub enum OperationCommand {
         /// Whether to abandon an undo that cannot finish.
         is_forced: bool,
     },
+    /// Commits an update whose trial has begun, whatever its checks say.
+    Accept(OperationId),
+    /// Deletes the files that the finished updates of a stack have kept.
+    DiscardCheckpoints(String),
 }
 
 /// The result of a step. Variants are only ever appended.
@@ -124,6 +135,10 @@ pub enum OperationStep {
     },
     /// A rollback deploys the previous state.
     Revert(Box<StackDeployment>),
+    /// An update has pulled its images and probed the old version.
+    Prepared(Baseline),
+    /// An update needs the owner's decision, for this reason.
+    Ask(String),
 }
 
 impl Default for Work {
@@ -134,16 +149,22 @@ impl Default for Work {
 
 impl Operation {
     /// The name of its kind.
-    pub const fn kind(&self) -> &'static str {
-        match self.work {
+    pub fn kind(&self) -> &'static str {
+        match &self.work {
             Work::Restore(_) | Work::Import(_) => "restore",
-            Work::Rollback(_) => "rollback",
+            Work::Update(update) if update.checkpoint == self.id => "update",
+            Work::Rollback(_) | Work::Update(_) => "rollback",
         }
     }
 
     /// Its work, if it is a restore.
     pub const fn restore(&self) -> Option<&Restore> {
         if let Work::Restore(restore) = &self.work { Some(restore) } else { None }
+    }
+
+    /// Its work, if it is an update or a rollback with data.
+    pub const fn update(&self) -> Option<&Update> {
+        if let Work::Update(update) = &self.work { Some(update) } else { None }
     }
 
     /// Its work, if it is a rollback that has not ended.
@@ -156,7 +177,11 @@ impl Operation {
 
     /// The volumes that it writes.
     pub fn parts(&self) -> &[RestorePart] {
-        self.restore().map_or(&[], |restore| &restore.parts)
+        match &self.work {
+            Work::Restore(restore) => &restore.parts,
+            Work::Update(update) => &update.parts,
+            Work::Import(_) | Work::Rollback(_) => &[],
+        }
     }
 
     /// Whether other changes to its application are refused.
@@ -165,10 +190,27 @@ impl Operation {
             && self.active_rollback().is_none()
     }
 
-    /// Whether it keeps its services from running.
-    pub fn is_holding(&self) -> bool {
-        let has_begun = |restore: &Restore| self.phase != Phase::Staging || restore.needs_import;
-        self.is_locking() && self.restore().is_some_and(has_begun)
+    /// Whether it keeps a service from running.
+    pub fn holds(&self, service: &ServiceSpec) -> bool {
+        self.is_locking()
+            && self.covers(service)
+            && match (&self.work, self.phase) {
+                (Work::Restore(restore), phase) => phase != Phase::Staging || restore.needs_import,
+                (Work::Update(_), Phase::Trying) => service.labels.contains_key(SCHEDULE_LABEL),
+                (Work::Update(_), phase) => phase != Phase::Staging,
+                (Work::Import(_) | Work::Rollback(_), _) => false,
+            }
+    }
+
+    /// Whether it closes a service to clients. The old version finishes its requests first.
+    pub fn gates(&self, service: &ServiceSpec) -> bool {
+        self.update().is_some_and(|update| {
+            let is_trial =
+                self.is_locking() && !matches!(self.phase, Phase::Staging | Phase::Stopping);
+            is_trial
+                && update.checkpoint == self.id
+                && service.stack() == Some(&update.change.stack)
+        })
     }
 
     /// Whether nothing is left to do, on any node.
@@ -208,6 +250,18 @@ impl ClusterState {
     pub fn operation_on_volume(&self, name: &str) -> Option<&Operation> {
         self.locking_operations()
             .find(|operation| operation.parts().iter().any(|part| part.overlaps(name)))
+    }
+
+    /// The finished update of a stack whose checkpoint can still be restored.
+    pub fn checkpoint_of(&self, stack: &str, now: Timestamp) -> Option<&Operation> {
+        self.operations().filter(|operation| !operation.is_locking()).rfind(|operation| {
+            operation.update().is_some_and(|update| {
+                update.change.stack == stack
+                    && update.kept_until > Some(now)
+                    && update.is_sealed()
+                    && !update.parts.is_empty()
+            })
+        })
     }
 
     /// The operations whose outcome is still open.

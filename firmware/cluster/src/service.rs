@@ -50,6 +50,9 @@ pub struct Service {
     pub is_held: bool,
     /// The entry that last changed `is_held`. Dependencies order the first start after it.
     pub resumed: Version,
+    /// Whether an update admits only connections from its own stack. It is set only while the
+    /// service is held, so a task is gated from its start or never.
+    pub is_gated: bool,
 }
 
 impl Service {

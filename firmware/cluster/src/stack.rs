@@ -23,6 +23,8 @@ pub struct Stack {
     pub retired_networks: Vec<NetworkId>,
     /// What installed it. Later deployments keep the owner.
     pub owner: StackOwner,
+    /// How it is updated.
+    pub updates: crate::UpdateSettings,
 }
 
 /// What installed a stack. Automation changes only its own stacks. Variants are only ever appended.

@@ -6,6 +6,7 @@ mod exec;
 mod hold;
 mod inside;
 mod mounted;
+pub(crate) mod port_probe;
 mod relocation;
 mod terminal;
 mod wire;

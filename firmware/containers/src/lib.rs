@@ -81,6 +81,7 @@ pub use board_paths::{create_host_path, host_path};
 pub use bundle::CreateError;
 pub use cgroups::{enter_delegated_cgroup, has_memory_controller};
 pub use checkup::{Checkup, Checkups, Health, Probe};
+pub use client::port_probe::tcp_listeners;
 pub use client::{
     ArrivingVolume, Attached, Attachment, CallError, ConnectError, Containers, ExecIo, HeldVolume,
     HoldError, Input, Keeper, RunningExec, Terminal, TerminalStream, VisitedVolume,

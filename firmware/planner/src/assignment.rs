@@ -207,7 +207,8 @@ fn assigned<'a>(task: &'a Task, images: &mut Images<'a>, has_compose_tasks: bool
             || (needs_owner && owner.is_none())
             || handover::holder(state, task).is_some(),
         network_of: owner.map(|owner| owner.id),
-        allows_slow_start: compose.is_some(),
+        allows_slow_start: compose.is_some()
+            || state.service(task.service).is_some_and(|service| service.is_gated),
         container_name: container_name.cloned().unwrap_or_default(),
         service_labels: template_labels(state, task).cloned().unwrap_or_default(),
         volumes: volumes.unwrap_or_default(),

@@ -7,6 +7,7 @@ mod placement;
 mod request;
 mod restore;
 mod rollback;
+pub mod update;
 
 use bramble_cluster::{
     ClusterState, NodeId, Timestamp,
@@ -39,6 +40,10 @@ pub enum Next {
     Import,
     /// Plan the deployment of a stack's previous state, and record it.
     Revert,
+    /// Pull the images of an update and probe its old version.
+    Prepare,
+    /// Probe the new version of an update until it has passed or failed.
+    Try,
 }
 
 impl Next {
@@ -54,7 +59,8 @@ impl Next {
 /// Decides the next step.
 pub fn next_step(state: &ClusterState, operation: &Operation, now: Timestamp) -> Next {
     match &operation.work {
-        Work::Restore(work) => restore::Progress { state, operation, work, now }.next(),
+        Work::Restore(_) => restore::Progress { state, operation, now }.next(),
+        Work::Update(work) => update::next(&restore::Progress { state, operation, now }, work),
         Work::Rollback(work) => rollback::next(state, operation, work, now),
         Work::Import(import) => {
             let is_staging =
@@ -83,6 +89,7 @@ pub fn after_failure(
     let error = format!("{}: {error}", operation.parts().get(part)?.name);
     match action {
         PartAction::Undo => None,
+        PartAction::Switch if operation.update().is_some() => None,
         PartAction::Clean => Some((
             OperationStep::Done { part, action, copy: None },
             vec![format!("warning: {error}")],
@@ -96,8 +103,14 @@ pub fn activity(state: &ClusterState, operation: &Operation, now: Timestamp) -> 
     match next_step(state, operation, now) {
         Next::Wait(text) | Next::Blocked(text) => Some(text),
         Next::Import => Some("restoring the cluster state and images".to_owned()),
+        Next::Prepare => Some("pulling the new images".to_owned()),
+        Next::Try => Some("trying the new version".to_owned()),
         Next::Job { part, node, action } => {
+            let is_update = operation.update().is_some();
             let verb = match action {
+                PartAction::Stage if is_update => "copying",
+                PartAction::Load if is_update => "completing the checkpoint of",
+                PartAction::Switch if is_update => "putting back the previous data of",
                 PartAction::Stage => "restoring",
                 PartAction::Load => "loading the dump of",
                 PartAction::Undo => "putting back the previous data of",

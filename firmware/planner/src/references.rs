@@ -73,7 +73,7 @@ impl References {
         found
     }
 
-    /// The references of off-site backups and running operations.
+    /// The references of off-site backups, running operations and checkpoints.
     fn of_activities(state: &ClusterState) -> Self {
         let mut found = Self::default();
         if let Some(offsite) = state.offsite() {
@@ -81,6 +81,17 @@ impl References {
         }
         let running = state.operations().filter(|operation| operation.phase != Phase::Finished);
         running.for_each(|operation| found.add_operation(operation));
+        for update in state
+            .operations()
+            .filter_map(Operation::update)
+            .filter(|update| !update.change.objects.is_empty())
+        {
+            found.programs.extend(&update.previous_images);
+            found.volumes.extend(update.parts.iter().map(|part| part.name.clone()));
+            let services =
+                update.change.deployment.iter().flat_map(|deployment| &deployment.services);
+            services.for_each(|(_, spec)| found.add_spec(spec));
+        }
         found
     }
 

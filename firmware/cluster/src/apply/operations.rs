@@ -27,6 +27,10 @@ impl ClusterState {
             OperationCommand::Cancel { batch, is_forced } => {
                 self.cancel(*batch, *is_forced, stamp)?
             }
+            OperationCommand::Accept(id) => self.accept_update(*id, stamp)?,
+            OperationCommand::DiscardCheckpoints(stack) => {
+                self.expire_updates(stack, |_| true, stamp)
+            }
         }
         self.update_holds(stamp)
     }
@@ -51,6 +55,11 @@ impl ClusterState {
                 service(id).and_then(|()| self.check_service_unlocked(*id, spec))
             }
             Command::RemoveService { id } => service(id),
+            Command::RollbackService { id, .. }
+                if self.service(*id).is_some_and(|service| service.is_gated) =>
+            {
+                service(id)
+            }
             Command::SetStackStopped { name, .. } => self.check_stack_unlocked(name),
             Command::DeployStack(deployment) => {
                 self.check_stack_unlocked(&deployment.name)?;
@@ -88,17 +97,22 @@ impl ClusterState {
         sources.try_for_each(|source| self.check_volume_unlocked(&source.name))
     }
 
-    /// Makes [`Service::is_held`] agree with the operations.
+    /// Makes [`Service::is_held`] and [`Service::is_gated`] agree with the operations.
     pub(super) fn update_holds(&mut self, stamp: Stamp) -> Outcome {
-        let holding: Vec<_> =
-            self.operations().filter(|operation| operation.is_holding()).collect();
-        let is_outdated = |service: &&Arc<Service>| {
-            service.is_held != holding.iter().any(|operation| operation.covers(&service.spec))
-        };
-        let outdated: Vec<_> = self.services().values().filter(is_outdated).cloned().collect();
-        for service in outdated.into_iter().map(Arc::unwrap_or_clone) {
-            let is_held = !service.is_held;
-            self.stamp_service(Service { is_held, resumed: stamp.version, ..service }, stamp)?;
+        let locking = Vec::from_iter(self.locking_operations());
+        let outdated = self.services().values().filter_map(|service| {
+            let is_held = locking.iter().any(|operation| operation.holds(&service.spec));
+            let is_gated = locking.iter().any(|operation| operation.gates(&service.spec));
+            let resumed = if is_held == service.is_held { service.resumed } else { stamp.version };
+            ((is_held, is_gated) != (service.is_held, service.is_gated)).then(|| Service {
+                is_held,
+                is_gated,
+                resumed,
+                ..Service::clone(service)
+            })
+        });
+        for service in Vec::from_iter(outdated) {
+            self.stamp_service(service, stamp)?;
         }
         Ok(Applied::Done)
     }
@@ -125,6 +139,7 @@ impl ClusterState {
             }
             let mut operation = Operation { created_at: stamp.at, ..operation.clone() };
             next.begin_rollback(&mut operation, stamp)?;
+            next.begin_update(&operation, stamp)?;
             next.put_operation(operation, stamp);
         }
         Ok(next)
@@ -145,7 +160,8 @@ impl ClusterState {
             _ if operation.active_rollback().is_some() => {
                 self.step_rollback(operation, step, stamp)
             }
-            OperationStep::Revert(_) => {}
+            _ if operation.update().is_some() => self.step_update(operation, step, stamp),
+            OperationStep::Revert(_) | OperationStep::Prepared(_) | OperationStep::Ask(_) => {}
             OperationStep::Enter(phase) => operation.phase = *phase,
             OperationStep::Done { part, action, copy } => {
                 if let Work::Restore(restore) = &mut operation.work
@@ -205,7 +221,7 @@ impl ClusterState {
     }
 
     /// A node's next report would come too late, and would take an empty directory for a lost one.
-    fn record_copy(&mut self, part: &RestorePart, stamp: Stamp) {
+    pub(super) fn record_copy(&mut self, part: &RestorePart, stamp: Stamp) {
         let Some(copy) = part.copy.as_deref().cloned() else { return };
         let volume = self.volumes.get(copy.id).cloned().unwrap_or_else(|| Volume {
             node: part.node,
@@ -245,6 +261,9 @@ impl ClusterState {
                     );
                     operation.phase = Phase::Finished;
                 }
+                _ if operation.update().is_some() => {
+                    self.cancel_update(&mut operation, is_forced, stamp)
+                }
                 Phase::Undoing if is_forced => self.abandon(&mut operation, stamp),
                 Phase::Undoing => {}
                 _ => fail(&mut operation, "the operation was cancelled"),
@@ -270,7 +289,7 @@ impl ClusterState {
         }
     }
 
-    fn put_operation(&mut self, mut operation: Operation, stamp: Stamp) {
+    pub(super) fn put_operation(&mut self, mut operation: Operation, stamp: Stamp) {
         (operation.version, operation.updated_at) = (stamp.version, stamp.at);
         let surplus = operation.progress.len().saturating_sub(limits::OPERATION_MESSAGES);
         operation.progress.drain(..surplus);
@@ -279,6 +298,12 @@ impl ClusterState {
                 Work::Rollback(rollback) => rollback.objects = Default::default(),
                 Work::Restore(restore) => (restore.repository, restore.deployment) = (None, None),
                 Work::Import(import) => import.repository = None,
+                Work::Update(update) => {
+                    (update.change.deployment, update.question) = (None, None);
+                    if update.kept_until.is_none() || !update.is_sealed() {
+                        (update.change.objects, update.previous_content) = Default::default();
+                    }
+                }
             }
         }
         let operations = Arc::make_mut(&mut self.operations);
@@ -298,8 +323,9 @@ fn fail(operation: &mut Operation, error: &str) {
 
 fn unlocked(kind: Kind, name: &str, holder: Option<&Operation>) -> Result<(), Rejection> {
     let Some(operation) = holder else { return Ok(()) };
+    let article = if operation.kind().starts_with('u') { "an" } else { "a" };
     let users = format!(
-        "a {}: follow it with `bramble operation wait {:.12}`, or cancel it",
+        "{article} {}: follow it with `bramble operation wait {:.12}`, or cancel it",
         operation.kind(),
         operation.batch
     );

@@ -34,6 +34,7 @@ impl ClusterState {
             endpoint: Endpoint::default(),
             is_stopped: false,
             is_held: false,
+            is_gated: false,
             resumed: Version(0),
             prefetches: BTreeMap::new(),
         };

@@ -121,6 +121,7 @@ impl Replay<'_> {
             endpoint: Endpoint::default(),
             is_stopped: false,
             is_held: false,
+            is_gated: false,
             resumed: crate::Version(0),
             prefetches: Default::default(),
         })

@@ -1,6 +1,9 @@
 //! What a restore writes, where it reads it from, and how far each volume is.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -93,6 +96,8 @@ pub enum RestoreSource {
         /// The form of the data.
         form: BackupForm,
     },
+    /// From a copy that an update takes, without these relative paths. An empty one means all files.
+    Checkpoint(BTreeSet<String>),
 }
 
 /// How a volume is stored in an off-site snapshot.
@@ -114,7 +119,7 @@ pub enum PartAction {
     Stage,
     /// Stop the remaining containers that use the volume.
     Quiesce,
-    /// Turn the dump into staged files.
+    /// Turn the dump into staged files, or complete a checkpoint.
     Load,
     /// Exchange the staged files and the data.
     Switch,
@@ -145,7 +150,7 @@ impl RestoreSource {
     /// Whether it is the input of a restore command.
     pub fn is_dump(&self) -> bool {
         match self {
-            Self::SharedDump | Self::Parent => false,
+            Self::SharedDump | Self::Parent | Self::Checkpoint(_) => false,
             Self::Uploaded { is_dump } => *is_dump,
             Self::Stored { .. } => {
                 self.backup_name().is_some_and(|name| name.kind == BackupKind::Dump)

@@ -60,7 +60,7 @@ impl Keeper {
         all.get(&id).map(|container| container.state.clone())
     }
 
-    fn pid(&self, id: ContainerId) -> Option<u32> {
+    pub(super) fn pid(&self, id: ContainerId) -> Option<u32> {
         match self.shared.containers.borrow().get(&id)?.state {
             ContainerState::Running { pid, .. } => Some(pid),
             _ => None,

@@ -1,7 +1,7 @@
 //! The jobs that the leader gives to a volume's node. A job carries all that it needs, and continues
 //! if its leader is lost. The next leader's request waits for it and finds it done.
 
-mod images;
+pub(super) mod images;
 mod loader;
 
 use std::{io::Read, sync::Arc};
@@ -174,7 +174,9 @@ impl Job {
             volume.require_unused().await?;
         }
         let input = match part.source.clone() {
-            RestoreSource::SharedDump | RestoreSource::Parent => RestoreInput::Nothing,
+            RestoreSource::SharedDump | RestoreSource::Parent | RestoreSource::Checkpoint(_) => {
+                RestoreInput::Nothing
+            }
             RestoreSource::Uploaded { .. } => {
                 return Err(ControlError::Conflict(
                     "the upload was invalid or interrupted".to_owned(),

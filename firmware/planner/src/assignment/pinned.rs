@@ -41,7 +41,11 @@ pub(super) fn slots(state: &ClusterState, node: NodeId) -> PinnedSlots {
 
 /// What [`slots`] reads of a service, besides its labels.
 pub(super) fn inputs(service: &Service) -> (bool, bool, Arc<TaskSpec>) {
-    (service.is_suspended(), service.spec.has_copy_per_node(), Arc::clone(&service.spec.task))
+    (
+        service.is_suspended() || service.is_gated,
+        service.spec.has_copy_per_node(),
+        Arc::clone(&service.spec.task),
+    )
 }
 
 fn is_bound(state: &ClusterState, task: &Task) -> bool {
@@ -75,6 +79,8 @@ fn pin(state: &ClusterState, node: &Node, tasks: &[&Task]) -> Option<PinnedSlot>
         || !is_allowed
         || needs_claim
         || service.is_suspended()
+        // The cluster may have rolled its trial back meanwhile.
+        || service.is_gated
         || service.spec.mode.is_job()
     {
         return None;

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use bramble_cluster::{
     ClusterState, DesiredState, NodeId, NodeState, Service, Task, TaskState, Timestamp,
-    operation::{Operation, OperationStep, PartAction, Phase, Restore, RestorePart, Work},
+    operation::{Operation, OperationStep, PartAction, Phase, RestorePart, Work},
 };
 
 use super::Next;
@@ -20,7 +20,6 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) struct Progress<'a> {
     pub(super) state: &'a ClusterState,
     pub(super) operation: &'a Operation,
-    pub(super) work: &'a Restore,
     pub(super) now: Timestamp,
 }
 
@@ -47,7 +46,9 @@ impl Progress<'_> {
             Phase::Finishing => {
                 self.reachable_job(PartAction::Clean).unwrap_or_else(|| self.finish())
             }
-            Phase::Finished => self.reachable_job(PartAction::Clean).unwrap_or(Next::Idle),
+            Phase::Trying | Phase::Finished => {
+                self.reachable_job(PartAction::Clean).unwrap_or(Next::Idle)
+            }
         }
     }
 
@@ -59,7 +60,7 @@ impl Progress<'_> {
     }
 
     /// Tasks on a node that is down cannot be stopped, and cannot reach the data either.
-    fn stop(&self) -> Option<Next> {
+    pub(super) fn stop(&self) -> Option<Next> {
         let may_run = |task: &Task| {
             !task.status.state.is_terminal()
                 && (task.desired == DesiredState::Running
@@ -70,8 +71,8 @@ impl Progress<'_> {
     }
 
     /// The next job of a phase. The restore goes on only while all of its nodes are up.
-    fn advance(&self, action: PartAction) -> Option<Next> {
-        for part in &self.work.parts {
+    pub(super) fn advance(&self, action: PartAction) -> Option<Next> {
+        for part in self.operation.parts() {
             let Some(since) = self.unavailable_since(part) else { continue };
             let subject =
                 format!("volume {} on {}", part.name, self.state.hostname(self.node(part)));
@@ -83,9 +84,12 @@ impl Progress<'_> {
         self.reachable_job(action)
     }
 
-    fn reachable_job(&self, action: PartAction) -> Option<Next> {
-        let mut parts = self.work.parts.iter().enumerate().filter(|(_, part)| {
-            !part.has(action) && (action != PartAction::Load || part.source.is_dump())
+    pub(super) fn reachable_job(&self, action: PartAction) -> Option<Next> {
+        let mut parts = self.operation.parts().iter().enumerate().filter(|(_, part)| {
+            !part.has(action)
+                && (action != PartAction::Load
+                    || part.source.is_dump()
+                    || self.operation.update().is_some())
         });
         parts.find_map(|(index, part)| {
             let node = self.node(part);
@@ -106,7 +110,7 @@ impl Progress<'_> {
     /// A node that is down may have switched, so the services stay held until it has undone that.
     fn undo(&self) -> Option<Next> {
         self.reachable_job(PartAction::Undo).or_else(|| {
-            let part = self.work.parts.iter().find(|part| !part.has(PartAction::Undo))?;
+            let part = self.operation.parts().iter().find(|part| !part.has(PartAction::Undo))?;
             let host = self.state.hostname(self.node(part));
             Some(Next::Blocked(format!(
                 "a failed restore waits for {host} to put back volume {}; if that node will not \
@@ -120,6 +124,15 @@ impl Progress<'_> {
         if self.operation.error.is_some() {
             return Next::enter(Phase::Finished);
         }
+        let results = self.operation.parts().iter().map(|part| {
+            let result = if part.existing.is_some() { "restored" } else { "created new" };
+            format!("{result} volume {} on {}", part.name, self.state.hostname(self.node(part)))
+        });
+        self.finish_with(results.collect())
+    }
+
+    /// Ends the operation once its services have started, or names those that do not.
+    pub(super) fn finish_with(&self, mut results: Vec<String>) -> Next {
         let mut warnings = BTreeSet::new();
         for volume in self.state.volumes().all().values() {
             let Some(outage) = self.state.volume_outage(volume) else { continue };
@@ -139,11 +152,8 @@ impl Progress<'_> {
                 "warning: service {name} is not running: see `bramble why {name}`"
             ));
         }
-        let results = self.work.parts.iter().map(|part| {
-            let result = if part.existing.is_some() { "restored" } else { "created new" };
-            format!("{result} volume {} on {}", part.name, self.state.hostname(self.node(part)))
-        });
-        Next::Record(OperationStep::Enter(Phase::Finished), results.chain(warnings).collect())
+        results.extend(warnings);
+        Next::Record(OperationStep::Enter(Phase::Finished), results)
     }
 
     fn has_started(&self, service: &Service) -> bool {
@@ -167,12 +177,12 @@ impl Progress<'_> {
     }
 
     /// Staged files are inside a replicated volume's image, so they fail over with it.
-    fn node(&self, part: &RestorePart) -> NodeId {
+    pub(super) fn node(&self, part: &RestorePart) -> NodeId {
         let volume = part.existing.and_then(|id| self.state.volumes().get(id));
         volume.filter(|volume| volume.replication.is_some()).map_or(part.node, |volume| volume.node)
     }
 
-    fn unavailable_since(&self, part: &RestorePart) -> Option<Timestamp> {
+    pub(super) fn unavailable_since(&self, part: &RestorePart) -> Option<Timestamp> {
         let volume = part.existing.and_then(|id| self.state.volumes().get(id));
         let is_unmounted =
             volume.is_some_and(|volume| volume.replication.is_some() && !volume.is_usable());

@@ -69,6 +69,8 @@ pub(super) fn advance<'a>(
     if let Some(failure) = failure.or_else(|| progress.last_failed.map(ended))
         && is_over_ratio(&progress, config)
         && config.failure_action != FailureAction::Continue
+        // During the trial of a stack update, the operation decides.
+        && !service.is_gated
     {
         stop(view, service, status, config, &failure, draft);
         return BTreeSet::new();
@@ -82,7 +84,9 @@ pub(super) fn advance<'a>(
     let is_newer = |task: &Task| {
         TaskSpec { force_update, ..TaskSpec::clone(&task.spec) } != *service.spec.task
     };
-    let is_held = is_held(view, status) && progress.dirty.iter().any(|(_, task)| is_newer(task));
+    let is_held = is_held(view, status)
+        && !service.is_gated
+        && progress.dirty.iter().any(|(_, task)| is_newer(task));
 
     let lanes = match config.parallelism {
         _ if is_held => 0,

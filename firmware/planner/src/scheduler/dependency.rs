@@ -4,6 +4,8 @@
 //! changes both services. Otherwise the service must tolerate the loss of a dependency, as it must a
 //! node failure.
 
+use std::collections::BTreeSet;
+
 use bramble_cluster::{
     Change, ClusterState, DesiredState, SCHEDULE_LABEL, Service, ServiceMode, Task, TaskState,
 };
@@ -50,6 +52,22 @@ pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String>
         };
         (!is_met).then(|| format!("waits for {name} {what}"))
     })
+}
+
+/// Whether a service waits for `other`, directly or through further services.
+pub(crate) fn depends_on(state: &ClusterState, service: &Service, other: &Service) -> bool {
+    let (mut pending, mut seen) = (vec![service], BTreeSet::new());
+    while let Some(next) = pending.pop() {
+        let entries = next
+            .spec
+            .labels
+            .get(DEPENDS_LABEL)
+            .into_iter()
+            .flat_map(|list| list.split_whitespace());
+        let needed = entries.filter_map(|entry| state.service_by_name(entry.split('=').next()?));
+        pending.extend(needed.filter(|needed| seen.insert(needed.id)));
+    }
+    seen.contains(&other.id)
 }
 
 /// Whether a service has yet to start the first task of an update.

@@ -42,8 +42,12 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
     let (is_fine, answer) = if let Some(stack) = service.spec.stack().filter(|_| service.is_stopped)
     {
         (true, format!("{name} is stopped: start it with `bramble stack start {stack}`."))
-    } else if service.is_held {
-        (true, format!("{name} is stopped while its data is restored: see `bramble operation ls`."))
+    } else if service.is_held || (service.is_gated && crash.is_none()) {
+        let condition = match service.is_held {
+            true => "stopped while its data is restored or copied",
+            false => "closed to clients while its update is tried",
+        };
+        (true, format!("{name} is {condition}: see `bramble operation ls`."))
     } else if let Some(status) = stopped {
         let (message, of_all) = (because(&status.message), of_all(replicas, &name));
         (false, format!("The update of {name} is paused{message}. {of_all}"))

@@ -10,7 +10,7 @@ use bramble_cluster::{
     BACKUP_DUMPS_LABEL, CONTENT_ROOT, Digest, Labels, Mount, MountKind, Propagation, SUBPATH_LABEL,
     has_shared_options, plain_options,
 };
-use bramble_containers::{ContainerFile, LogQuery, prepare_subpath};
+use bramble_containers::{ContainerFile, LogQuery, prepare_subpath, tcp_listeners};
 use bramble_workload::{EffectiveSpec, HostConfig, Workload};
 use tokio::time::sleep;
 
@@ -100,13 +100,7 @@ impl Sandbox {
 
     /// Whether a TCP socket listens on all addresses.
     pub(super) fn is_listening(&self) -> bool {
-        let is_listener = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
-            [_, local, _, "0A", ..] => local.trim_start_matches('0').starts_with(':'),
-            _ => false,
-        };
-        let tables = ["tcp", "tcp6"]
-            .map(|name| fs::read_to_string(format!("/proc/{}/net/{name}", self.pid)));
-        tables.iter().flatten().any(|table| table.lines().any(is_listener))
+        tcp_listeners(self.pid).iter().any(|address| address.ip().is_unspecified())
     }
 
     pub(super) fn last_output(&self) -> String {

@@ -1,0 +1,35 @@
+//! The owner's choices for the updates of one stack.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Digest, Timestamp};
+
+/// They are stored apart from the revisions, so they survive edits and rollbacks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateSettings {
+    /// The mounts, and directories in them, that checkpoints leave out.
+    pub excluded: BTreeSet<String>,
+    /// The large volumes that the owner chose to keep in checkpoints.
+    pub included: BTreeSet<String>,
+    /// When unattended updates may start; `None` disables them.
+    pub window: Option<UpdateWindow>,
+    /// When each available image was first seen.
+    pub seen: BTreeMap<Digest, Timestamp>,
+    /// The available images that an unattended update has tried.
+    pub tried: BTreeSet<Digest>,
+}
+
+/// A daily period, which may span midnight.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateWindow {
+    /// Its start, in minutes after midnight.
+    pub start: u16,
+    /// Its end, in minutes after midnight.
+    pub end: u16,
+    /// Its time zone; empty for UTC.
+    pub time_zone: String,
+    /// How long an image must have been available.
+    pub delay: std::time::Duration,
+}

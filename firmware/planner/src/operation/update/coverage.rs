@@ -1,0 +1,241 @@
+//! Which data a checkpoint holds, and which applications must stop for it.
+
+use std::{
+    collections::BTreeSet,
+    path::{Component, Path},
+};
+
+use bramble_cluster::{
+    ClusterState, DIRECTORY_LABEL, MountedData, PATH_LABEL, Service, Slot, Volume,
+    operation::{Operation, RestorePart, RestoreSource, Update, Work},
+};
+
+use super::exposure;
+use crate::{
+    operation::parts::{current, part_for, users},
+    volumes::changes::data_of,
+};
+
+/// The service label that lists mounts, or directories in them, which checkpoints leave out.
+pub const EXCLUDE_LABEL: &str = "bramble.update.exclude";
+
+/// A volume or bind source, and a relative path in it.
+type Place = (String, String);
+
+/// What an update of a stack can undo.
+#[derive(Debug, Clone, Default)]
+pub struct Coverage {
+    /// The volumes of the checkpoint.
+    pub parts: Vec<RestorePart>,
+    /// The writable network shares, which have no checkpoint.
+    pub shares: BTreeSet<String>,
+    /// Why a rollback needs consent.
+    pub risk: Option<String>,
+}
+
+impl Coverage {
+    /// Covers the data that a stack writes before or after a deployment.
+    ///
+    /// # Errors
+    /// If a volume is unavailable, or a label excludes something that is not mounted.
+    pub fn of(
+        before: &ClusterState,
+        after: &ClusterState,
+        stack: &str,
+        excluded: &BTreeSet<String>,
+    ) -> Result<Self, String> {
+        let mut places = labelled_exclusions(after, stack)?;
+        places.extend(
+            excluded
+                .iter()
+                .flat_map(|word| [before, after].map(|state| resolve(state, stack, word)))
+                .flatten(),
+        );
+        let (mut this, mut volumes) = (Self::default(), Vec::new());
+        for service in before.services_of(stack).chain(after.services_of(stack)) {
+            // A deployment writes a stack's files also to a volume that is mounted read-only.
+            for (_, data) in data_of(before, service.id, &service.spec) {
+                let found = volumes_of(before, service, &data.name)?;
+                let is_share = data.is_remote
+                    || found.iter().any(|volume| volume.copy.is_shared)
+                    || before.disk_at(&data.name).is_some_and(|(_, disk)| disk.is_share());
+                match (is_share, data.mount.is_read_only) {
+                    (true, false) => this.shares.extend([data.name]),
+                    (false, false) => volumes.extend(found),
+                    (false, true) if data.mount.content_image().is_some() => volumes.extend(found),
+                    (_, true) => {}
+                }
+            }
+        }
+        volumes.sort_by_key(|volume| (Path::new(&volume.copy.name), volume.copy.id));
+        volumes.dedup_by_key(|volume| volume.copy.id);
+        for volume in volumes {
+            require_usable(before, volume)?;
+            this.add(before, volume, &places);
+        }
+        let unsaved =
+            this.shares.iter().find(|share| places.iter().all(|place| place.0 != **share));
+        this.risk = after
+            .services_of(stack)
+            .find_map(|service| exposure::of(after, service))
+            .or_else(|| this.other_writer(before, stack))
+            .or_else(|| {
+                unsaved.map(|share| format!("the network share {share} has no checkpoint"))
+            });
+        Ok(this)
+    }
+
+    /// Whether the stack has no data, so that a rolling update can be undone.
+    pub fn is_stateless(&self) -> bool {
+        self.parts.is_empty() && self.shares.is_empty()
+    }
+
+    /// Completes `work`. The operation has no ID yet.
+    pub fn into_operation(self, state: &ClusterState, work: Update) -> Operation {
+        operation(state, Update { parts: self.parts, risk: self.risk.or(work.risk), ..work })
+    }
+
+    fn add(&mut self, state: &ClusterState, volume: &Volume, places: &BTreeSet<Place>) {
+        let name = &volume.copy.name;
+        let is_in_parent =
+            self.parts.iter().filter(|other| other.node == volume.node).any(|other| {
+                match (Path::new(name).strip_prefix(&other.name), &other.source) {
+                    (Ok(inside), RestoreSource::Checkpoint(excluded)) => {
+                        !excluded.iter().any(|path| inside.starts_with(path))
+                    }
+                    _ => false,
+                }
+            });
+        // A mount inside an excluded one is left out only if the owner names it too.
+        let own = places.iter().filter(|(root, _)| Path::new(root).starts_with(name));
+        let excluded = own.filter_map(|(root, path)| {
+            Some(relative(Path::new(root).join(path).strip_prefix(name).ok()?))
+        });
+        let source = if is_in_parent {
+            RestoreSource::Parent
+        } else {
+            RestoreSource::Checkpoint(excluded.collect())
+        };
+        self.parts.push(part_for(state, name, Some(volume), source));
+    }
+
+    fn other_writer(&self, state: &ClusterState, stack: &str) -> Option<String> {
+        self.parts.iter().filter(|part| is_copied(part)).find_map(|part| {
+            let (other, _) = users(state, part).into_iter().find(|(service, slot)| {
+                service.spec.stack() != Some(stack)
+                    && service
+                        .spec
+                        .written_data(service.id, *slot)
+                        .any(|data| part.overlaps(&data.name))
+            })?;
+            Some(format!("service {} also writes to {}", other.spec.name, part.name))
+        })
+    }
+}
+
+/// The places that a user's word means: a volume, bind source, relative directory or path in a
+/// container, or a directory below one.
+pub fn resolve(state: &ClusterState, stack: &str, word: &str) -> BTreeSet<Place> {
+    state.services_of(stack).flat_map(|service| resolve_in(state, service, word)).collect()
+}
+
+pub(super) fn operation(state: &ClusterState, work: Update) -> Operation {
+    let mut operation =
+        Operation { stacks: [work.change.stack.clone()].into(), ..Operation::default() };
+    for (service, _) in
+        work.parts.iter().filter(|part| is_copied(part)).flat_map(|part| users(state, part))
+    {
+        if service.spec.stack() != Some(&work.change.stack) {
+            operation.services.insert(service.spec.name.clone());
+        }
+    }
+    Operation { work: Work::Update(Box::new(work)), ..operation }
+}
+
+pub(super) fn require_usable(state: &ClusterState, volume: &Volume) -> Result<(), String> {
+    match state.volume_outage(volume) {
+        Some(outage) => Err(format!("the stack {outage}")),
+        None if volume.is_usable() && !state.awaits_replication(volume) => Ok(()),
+        None => Err(format!(
+            "volume {} is being created, moved or converted: try again",
+            volume.copy.name
+        )),
+    }
+}
+
+fn is_copied(part: &RestorePart) -> bool {
+    !matches!(&part.source, RestoreSource::Checkpoint(excluded) if excluded.contains(""))
+}
+
+/// The volumes of a name that a service uses, or else the one that it will use.
+fn volumes_of<'a>(
+    state: &'a ClusterState,
+    service: &Service,
+    name: &str,
+) -> Result<Vec<&'a Volume>, String> {
+    let has_task =
+        |slot: Slot| slot == Slot::Replica(1) || state.tasks_in(service.id, slot).next().is_some();
+    let bound = Vec::from_iter(state.volumes().named(name).filter(|volume| {
+        !volume.is_superseded
+            && volume
+                .users
+                .iter()
+                .any(|user| user.service == service.spec.name && has_task(user.slot))
+    }));
+    Ok(if bound.is_empty() { Vec::from_iter(current(state, name, None)?) } else { bound })
+}
+
+fn labelled_exclusions(state: &ClusterState, stack: &str) -> Result<BTreeSet<Place>, String> {
+    let mut places = BTreeSet::new();
+    for service in state.services_of(stack) {
+        let words =
+            service.spec.labels.get(EXCLUDE_LABEL).into_iter().flat_map(|list| list.split(','));
+        for word in words.map(str::trim).filter(|word| !word.is_empty()) {
+            let found = resolve_in(state, service, word);
+            if found.is_empty() {
+                return Err(format!(
+                    "invalid {EXCLUDE_LABEL}: service {} has no mount `{word}`",
+                    service.spec.name
+                ));
+            }
+            places.extend(found);
+        }
+    }
+    Ok(places)
+}
+
+/// Of nested mounts, the innermost has the files.
+fn resolve_in(state: &ClusterState, service: &Service, word: &str) -> Vec<Place> {
+    let stack = service.spec.stack().unwrap_or_default();
+    let mounted = data_of(state, service.id, &service.spec);
+    let found = Vec::from_iter(
+        mounted.iter().filter_map(|(_, data)| Some((inside(data, stack, word)?, &data.name))),
+    );
+    let nearest = found.iter().map(|((depth, _), _)| *depth).min();
+    found
+        .into_iter()
+        .filter(|((depth, _), _)| Some(*depth) == nearest)
+        .map(|((_, path), name)| (name.clone(), path))
+        .collect()
+}
+
+/// How far `word` is below a name of the mount, and its path in the volume.
+fn inside(data: &MountedData<'_>, stack: &str, word: &str) -> Option<(usize, String)> {
+    let short = data.name.strip_prefix(stack).and_then(|rest| rest.strip_prefix('_'));
+    let roots =
+        [Some(&*data.name), short, data.mount.label(DIRECTORY_LABEL), data.mount.label(PATH_LABEL)];
+    let mut names = roots
+        .into_iter()
+        .flatten()
+        .map(|root| (root, ""))
+        .chain([(&*data.mount.target, data.subpath)]);
+    names.find_map(|(name, subpath)| {
+        let rest = Path::new(word).strip_prefix(name).ok()?;
+        let is_below = rest.components().all(|part| matches!(part, Component::Normal(_)));
+        is_below.then(|| (rest.components().count(), relative(&Path::new(subpath).join(rest))))
+    })
+}
+
+fn relative(path: &Path) -> String {
+    path.to_string_lossy().trim_matches('/').to_owned()
+}
