@@ -67,6 +67,22 @@ pub(crate) fn app() -> ImageBuilder {
         .command(["app", "serve"])
 }
 
+/// A version of the application in `images/journal.sh`.
+pub(crate) fn journal(version: usize, behaviour: &str) -> ImageBuilder {
+    add_programs(
+        busybox(),
+        Path::new("/"),
+        &[postgres_home().join("bin/psql"), "/usr/bin/sqlite3".into()],
+    )
+    .file("/bin/journal", text(include_str!("images/journal.sh")), 0o755)
+    .symlink("/www/cgi-bin/journal", "/bin/journal")
+    .symlink("/www/cgi-bin/index.cgi", "/bin/journal")
+    .env(&format!("VERSION={version}"))
+    .env(&format!("BEHAVIOUR={behaviour}"))
+    .stop_signal("SIGKILL")
+    .command(["journal"])
+}
+
 pub(crate) fn add_mariadb_client(image: ImageBuilder) -> ImageBuilder {
     let programs = ["usr/bin/mariadb", "usr/bin/my_print_defaults"];
     add_programs(image, &mariadb_package("client-core"), &programs)

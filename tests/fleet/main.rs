@@ -80,6 +80,7 @@ mod stack_data;
 mod stack_files;
 mod stack_restore;
 mod stack_rollback;
+mod stack_updates;
 mod stacks;
 mod status;
 mod stored_stacks;
