@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, io, sync::Arc, time::Duration};
 
-use bramble_cluster::{NetworkMap, NodeDescription};
+use bramble_cluster::NetworkMap;
 use bramble_peering::{
     Peering,
     session::{Hello, LeaderMessage, NodeMessage},
@@ -33,11 +33,11 @@ pub async fn keep_witness_session(
     let sessions = async {
         loop {
             let description = peering.description();
-            let hello = Hello { instance: peering.instance().0, description: description.clone() };
+            let hello = Hello { instance: peering.instance().0, description };
             let found = find(Arc::clone(&surroundings.sessions), hello, managers.clone()).await;
             let leader = found.welcome.leader;
             tracing::info!(%leader, "session opened");
-            let Err(reason) = attend(found, description, peering, &managers, &maps).await;
+            let Err(reason) = attend(found, peering, &managers, &maps).await;
             tracing::info!(%leader, %reason, "session ended");
         }
     };
@@ -48,8 +48,7 @@ pub async fn keep_witness_session(
 }
 
 async fn attend(
-    Found { welcome, mut sender, mut receiver }: Found,
-    described: NodeDescription,
+    Found { welcome, description, mut sender, mut receiver }: Found,
     peering: &Peering,
     managers: &watch::Sender<Managers>,
     maps: &watch::Sender<Arc<NetworkMap>>,
@@ -67,7 +66,7 @@ async fn attend(
         };
         match message {
             None if answered_at.elapsed() >= TIMEOUT => return Err(io::ErrorKind::TimedOut.into()),
-            None if peering.description() != described => {
+            None if peering.description() != description => {
                 return Err(io::Error::other("the address or certificate has changed"));
             }
             None => {
