@@ -14,7 +14,7 @@ use bramble_control::{
     operations::{
         self,
         jobs::{self, Job, JobFailure, JobOutput},
-        restore,
+        restore, update,
     },
 };
 
@@ -33,9 +33,11 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/operations", get(list))
         .read("/bramble/operations/{id}", get(inspect))
         .change("/bramble/operations/{id}/cancel", post(cancel))
+        .change("/bramble/operations/{id}/accept", post(accept))
         .change(restore::ROUTE, post(start_restore))
         .and_on(Target::Local)
         .change(jobs::ROUTE, post(run_job))
+        .change(update::jobs::ROUTE, post(run_update_job))
 }
 
 async fn list(State(control): State<Arc<Control>>) -> Result<Json<Vec<OperationStatus>>, ApiError> {
@@ -70,4 +72,19 @@ async fn run_job(
 ) -> Result<Json<Result<JobOutput, JobFailure>>, ApiError> {
     let job = Job::decode(&body::bytes(body, JOB_BYTES).await?)?;
     Ok(Json(job.run(control).await))
+}
+
+async fn accept(
+    State(control): State<Arc<Control>>,
+    Path(id): Path<String>,
+) -> Result<Json<OperationStatus>, ApiError> {
+    Ok(Json(operations::accept(&control, &id).await?))
+}
+
+async fn run_update_job(
+    State(control): State<Arc<Control>>,
+    body: Body,
+) -> Result<Json<update::jobs::Answer>, ApiError> {
+    let job = update::jobs::Job::decode(&body::bytes(body, JOB_BYTES).await?)?;
+    Ok(Json(job.run(control).await?))
 }

@@ -3,6 +3,7 @@
 pub mod driver;
 pub mod jobs;
 pub mod restore;
+pub mod update;
 
 use std::{
     collections::BTreeSet,
@@ -76,6 +77,14 @@ pub async fn cancel(
     get(control, id)
 }
 
+/// Commits an update that is trying its new version. Runs on the leader.
+pub async fn accept(control: &Control, id: &str) -> Result<OperationStatus, ControlError> {
+    control.cluster.state().require(Feature::Updates)?;
+    let batch = find(&control.cluster.state(), id)?;
+    control.cluster.change(Command::Operation(OperationCommand::Accept(batch))).await?;
+    get(control, id)
+}
+
 /// Waits until a request has ended, from any node, and passes each new message to `report`. Fails
 /// unless the request has succeeded.
 pub async fn wait<F: Future<Output = ()>>(
@@ -132,6 +141,7 @@ fn describe(control: &Control, state: &ClusterState, batch: OperationId) -> Oper
         status.activity.extend(activity(state, operation, (control.cluster.now)()));
         status.progress.extend(operation.progress.iter().cloned());
         errors.extend(operation.error.clone().filter(|error| !errors.contains(error)));
+        status.question = operation.update().and_then(|update| update.question.clone());
         if phase == Phase::Finished {
             phase = operation.phase;
         }

@@ -11,15 +11,20 @@ use bramble_cluster::{
     Command, OperationId, Version,
     operation::{Operation, OperationCommand, OperationStep},
 };
-use bramble_planner::operation::{Next, after_failure, next_step};
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use bramble_planner::operation::{Next, after_failure, next_step, update::question};
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::time::{sleep, timeout};
 
-use super::jobs::{Job, JobFailure, JobOutput};
+use super::{
+    jobs::{Job, JobFailure, JobOutput},
+    update::steps,
+};
 use crate::{Control, ControlError, backups::offsite, leader_loop, stacks::rollback};
 
 /// How often a waiting operation checks its deadlines, and a failed request is repeated.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// How often a finished operation checks whether its checkpoint has expired.
+const IDLE_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a job is repeated after a failure that may pass.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -99,11 +104,12 @@ impl Driver<'_> {
     /// Completes when the step is no longer the next one, as after a cancellation or a lost node.
     async fn until_outdated(&self, version: Version, step: &Next) {
         let mut states = self.control.cluster.states.clone();
+        let interval = if *step == Next::Idle { IDLE_INTERVAL } else { INTERVAL };
         while self
             .plan()
             .is_some_and(|(operation, next)| (operation.version, &next) == (version, step))
         {
-            if let Ok(Err(_)) = timeout(INTERVAL, states.changed()).await {
+            if let Ok(Err(_)) = timeout(interval, states.changed()).await {
                 // The manager has stopped, which ends the whole loop.
                 std::future::pending::<()>().await;
             }
@@ -114,6 +120,14 @@ impl Driver<'_> {
     async fn carry_out(&self, operation: &Operation, next: &Next) -> Outcome {
         match next.clone() {
             Next::Record(step, notes) => return (step, notes),
+            Next::Prepare => return steps::prepare(self.control, operation).boxed().await,
+            Next::Try => {
+                (self.warn)(self.id, question(operation));
+                return steps::try_version(self.control, operation).boxed().await;
+            }
+            Next::Revert if operation.update().is_some() => {
+                return steps::revert(self.control, operation).boxed().await;
+            }
             Next::Revert => return Box::pin(rollback::revert(self.control, operation)).await,
             Next::Import => {
                 return match Box::pin(offsite::import(self.control, operation)).await {
@@ -127,14 +141,18 @@ impl Driver<'_> {
             Next::Job { part, node, action } => {
                 let mut failing_since = None;
                 loop {
-                    let job = Job::new(&self.control.cluster.state(), operation, part, action);
-                    let JobFailure { error, is_unreadable, may_pass } =
-                        match job.run_on(self.control, node).await {
-                            Ok(JobOutput { copy, notes }) => {
-                                return (OperationStep::Done { part, action, copy }, notes);
-                            }
-                            Err(failure) => failure,
-                        };
+                    let job = match operation.update() {
+                        Some(work) => steps::act(self.control, work, (part, action), node).boxed(),
+                        None => Job::new(&self.control.cluster.state(), operation, part, action)
+                            .run_on(self.control, node)
+                            .boxed(),
+                    };
+                    let JobFailure { error, is_unreadable, may_pass } = match job.await {
+                        Ok(JobOutput { copy, notes }) => {
+                            return (OperationStep::Done { part, action, copy }, notes);
+                        }
+                        Err(failure) => failure,
+                    };
                     if !may_pass
                         || failing_since.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT
                     {
@@ -144,8 +162,9 @@ impl Driver<'_> {
                             return outcome;
                         }
                         let warning = format!(
-                            "a failed restore cannot put back the previous data: {error}; to give \
+                            "a failed {} cannot put back the previous data: {error}; to give \
                              up, run `bramble operation cancel --force {:.12}`",
+                            operation.kind(),
                             operation.batch
                         );
                         (self.warn)(self.id, Some(warning));

@@ -1,7 +1,10 @@
 //! Returns a stack to an earlier state, on request or after a failed deployment. Runs on the leader.
 
 use bramble_api_types::stack::{Accepted, Base, DeployRequest};
-use bramble_cluster::operation::{Operation, OperationStep, Rollback};
+use bramble_cluster::{
+    StackDeployment,
+    operation::{Operation, OperationStep, Rollback, Update},
+};
 
 use super::{
     stored::{decode, find, require_images},
@@ -48,6 +51,14 @@ pub(super) async fn plan<'a>(
     let mut transaction =
         Transaction::plan(control, name, request, None).await?.require_volumes().await?;
     transaction.deployment.restores = Some(revision.number);
+    if let Some(update) =
+        state.checkpoint_of(name, (control.cluster.now)()).and_then(Operation::update)
+        && update.change.revision >= Some(revision.number)
+    {
+        transaction.accepted.warnings.push(format!(
+            "the last update may have migrated the data, which stays as it is: restore that too with `bramble stack rollback {name} --with-data`"
+        ));
+    }
     Ok((revision.number, transaction))
 }
 
@@ -74,17 +85,12 @@ async fn plan_revert<'a>(
     control: &'a Control,
     operation: &Operation,
 ) -> Result<Transaction<'a>, ControlError> {
-    // The parser's message could quote a secret.
-    let unreadable = || ControlError::Internal("the previous state is unreadable".to_owned());
     let Rollback { stack, revision, objects, .. } =
         operation.active_rollback().ok_or_else(unreadable)?;
     if objects.is_empty() {
         return Ok(plan(control, stack, *revision, None).await?.1);
     }
-    let spec = serde_json::from_slice(objects).map_err(|_| unreadable())?;
-    let request = DeployRequest { spec, prune: true, ..DeployRequest::default() };
-    let mut transaction =
-        Transaction::plan(control, stack, request, None).await?.require_volumes().await?;
+    let mut transaction = plan_objects(control, stack, objects).await?;
     if revision.is_some()
         && let Ok(stored) = find(&control.cluster.state(), stack, *revision)
     {
@@ -92,4 +98,30 @@ async fn plan_revert<'a>(
         transaction.deployment.restores = *revision;
     }
     Ok(transaction)
+}
+
+/// The deployment that goes with an update's checkpoint, and its warnings.
+pub(crate) async fn plan_checkpoint(
+    control: &Control,
+    work: &Update,
+) -> Result<(StackDeployment, Vec<String>), ControlError> {
+    let Transaction { deployment, accepted, .. } =
+        plan_objects(control, &work.change.stack, &work.change.objects).await?;
+    let (content, restores) = (work.previous_content.clone(), work.change.revision);
+    Ok((StackDeployment { content, restores, ..deployment }, accepted.warnings))
+}
+
+async fn plan_objects<'a>(
+    control: &'a Control,
+    stack: &str,
+    objects: &[u8],
+) -> Result<Transaction<'a>, ControlError> {
+    let spec = serde_json::from_slice(objects).map_err(|_| unreadable())?;
+    let request = DeployRequest { spec, prune: true, ..DeployRequest::default() };
+    Transaction::plan(control, stack, request, None).await?.require_volumes().await
+}
+
+/// The parser's message could quote a secret.
+fn unreadable() -> ControlError {
+    ControlError::Internal("the previous state is unreadable".to_owned())
 }

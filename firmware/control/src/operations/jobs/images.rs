@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use bramble_cluster::{Digest, NodeId};
+use bramble_cluster::{AssignedTask, Digest, ImageName, NodeId};
+use bramble_images::{Credentials, Progress};
 
 use crate::{
     Control, ControlError,
-    images::bring,
+    images::{bring, pull},
     peer::{self, Call},
 };
 
@@ -31,6 +32,26 @@ pub(super) async fn copy(
 }
 
 /// Whether this node has an image, or could copy it from another.
-pub(super) async fn obtain(control: &Control, image: Digest) -> bool {
+pub(in crate::operations) async fn obtain(control: &Control, image: Digest) -> bool {
     control.images.find(image).is_some() || bring(control, &image.to_string()).await.is_some()
+}
+
+/// Gets a task's image from another node, or else from its registry.
+pub(in crate::operations) async fn fetch(
+    control: &Control,
+    task: &AssignedTask,
+) -> Result<Digest, ControlError> {
+    let mut name = task.spec.container.image.name.clone();
+    if let Some(digest) = task.image {
+        if obtain(control, digest).await {
+            return Ok(digest);
+        }
+        name = format!("{}@{digest}", name.split('@').next().unwrap_or_default());
+    }
+    let parsed = name.parse::<ImageName>().map_err(|error| ControlError::invalid(&error))?;
+    let login = Credentials::read(&task.registry_login);
+    let pulled = pull::image(control, &parsed, "", login, || |_: Progress| {}).await;
+    Ok(pulled
+        .map_err(|error| ControlError::Unavailable(format!("cannot pull {name}: {error}")))?
+        .digest)
 }

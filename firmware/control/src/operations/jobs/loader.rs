@@ -4,16 +4,15 @@ use std::collections::BTreeMap;
 
 use bramble_cluster::{
     AssignedDocument, AssignedTask, BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, ClusterState,
-    Digest, DocumentRevision, ImageName, MountKind, operation::RestorePart,
+    DocumentRevision, MountKind, operation::RestorePart,
 };
-use bramble_images::{Credentials, Progress};
 use bramble_planner::{detached_task, operation::dump::command};
 use bramble_storage::backup::Loader;
 use bramble_workload::EffectiveSpec;
 use serde::{Deserialize, Serialize};
 
-use super::images::obtain;
-use crate::{Control, ControlError, images::pull};
+use super::images::{fetch, obtain};
+use crate::{Control, ControlError};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct LoaderTask {
@@ -40,7 +39,7 @@ impl LoaderTask {
 
     /// Fetches the images, and expands the templates for this node.
     pub(super) async fn prepare(&self, control: &Control) -> Result<Loader, ControlError> {
-        let (task, image) = (&self.task, Box::pin(self.image(control)).await?);
+        let (task, image) = (&self.task, Box::pin(fetch(control, &self.task)).await?);
         for mount in &task.spec.container.mounts {
             // A named volume has its own copy of the files.
             if let Some(content) = mount.content_image()
@@ -68,21 +67,5 @@ impl LoaderTask {
             restore: self.restore.clone(),
             probe: self.probe.clone(),
         })
-    }
-
-    async fn image(&self, control: &Control) -> Result<Digest, ControlError> {
-        let mut name = self.task.spec.container.image.name.clone();
-        if let Some(digest) = self.task.image {
-            if obtain(control, digest).await {
-                return Ok(digest);
-            }
-            name = format!("{}@{digest}", name.split('@').next().unwrap_or_default());
-        }
-        let parsed = name.parse::<ImageName>().map_err(|error| ControlError::invalid(&error))?;
-        let login = Credentials::read(&self.task.registry_login);
-        let pulled = pull::image(control, &parsed, "", login, || |_: Progress| {}).await;
-        Ok(pulled
-            .map_err(|error| ControlError::Unavailable(format!("cannot pull {name}: {error}")))?
-            .digest)
     }
 }

@@ -1,0 +1,190 @@
+//! What the leader asks of a node during an update. A job continues if its leader is lost.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use bramble_cluster::{
+    AssignedTask, NodeId, OperationId, TaskId, VolumeCopy, format,
+    operation::{Check, Operation, RestorePart, RestoreSource, Update},
+};
+use bramble_planner::operation::update::nodes;
+use bramble_storage::backup::CheckpointSpace;
+use futures_util::{
+    FutureExt,
+    future::{join_all, try_join_all},
+};
+use hyper::{Method, StatusCode};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Control, ControlError,
+    backups::local,
+    operations::jobs::images,
+    peer::{self, Call},
+};
+
+/// The route of [`Job::run`]. The body is in the cluster's wire format.
+pub const ROUTE: &str = "/bramble/update-jobs";
+
+/// One request. Variants are only ever appended.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Job {
+    /// Fetch the images of a task.
+    Pull(Box<AssignedTask>),
+    /// Probe these ports of these tasks.
+    Probe(Vec<(TaskId, BTreeMap<u16, String>)>),
+    /// Work on the volume with this index in a checkpoint.
+    Part(OperationId, usize, Box<RestorePart>, PartJob),
+}
+
+/// The methods of a volume's checkpoint. Variants are only ever appended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PartJob {
+    Measure,
+    CheckFull,
+    Precopy,
+    Seal,
+    Inspect,
+    Revert { is_disposable: bool },
+    Clean { keeps_displaced: bool },
+}
+
+/// The result of a job.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Answer {
+    pub(super) notes: Vec<String>,
+    pub(super) copy: Option<Box<VolumeCopy>>,
+    pub(super) space: Option<CheckpointSpace>,
+    pub(super) is_full: bool,
+    /// For each probed task that runs: the passed checks, its CPU time and its traffic.
+    pub(super) samples: Vec<Option<(BTreeSet<Check>, Duration, u64)>>,
+}
+
+/// Runs a job on all volumes of an update.
+pub(super) async fn on_parts(
+    control: &Arc<Control>,
+    operation: &Operation,
+    job: PartJob,
+) -> Result<Vec<(NodeId, Answer)>, ControlError> {
+    let Some(work) = operation.update() else { return Ok(Vec::new()) };
+    let requests = nodes(&control.cluster.state(), operation).into_iter().enumerate().map(
+        |(index, node)| async move {
+            let answer =
+                Job::of_part(work, index, job).run_on(control, node).await.map_err(|error| {
+                    ControlError::Refused {
+                        status: error.status(),
+                        message: format!("{}: {error}", work.parts[index].name),
+                    }
+                })?;
+            Ok((node, answer))
+        },
+    );
+    try_join_all(requests).await
+}
+
+impl Job {
+    /// Parses a request's body.
+    pub fn decode(body: &[u8]) -> Result<Self, ControlError> {
+        format::decode(body).map_err(|error| ControlError::invalid(&error))
+    }
+
+    /// Runs the job on this node.
+    pub async fn run(self, control: Arc<Control>) -> Result<Answer, ControlError> {
+        let task = bramble_threads::spawn(async move {
+            match self {
+                Self::Pull(task) => pull(&control, &task).boxed().await,
+                Self::Probe(tasks) => Ok(probe(&control, tasks).boxed().await),
+                Self::Part(id, index, part, job) => {
+                    on_part(&control, (id, index), *part, job).boxed().await
+                }
+            }
+        });
+        task.await.map_err(|error| ControlError::internal(&error))?
+    }
+
+    pub(super) fn of_part(work: &Update, index: usize, job: PartJob) -> Self {
+        Self::Part(work.checkpoint, index, Box::new(work.parts[index].clone()), job)
+    }
+
+    /// An error has status 503 if another attempt may succeed.
+    pub(super) async fn run_on(
+        self,
+        control: &Arc<Control>,
+        node: NodeId,
+    ) -> Result<Answer, ControlError> {
+        if node == control.cluster.node {
+            return self.run(Arc::clone(control)).await;
+        }
+        let call = Call { body: format::encode(&self).into(), ..Call::new(Method::POST, ROUTE) };
+        let unreachable = |error: ControlError| ControlError::Unavailable(error.to_string());
+        let response = peer::open(control, node, &call).await.map_err(unreachable)?;
+        match response.status() {
+            StatusCode::OK => peer::json(response).await.map_err(unreachable),
+            _ => peer::json(response).await,
+        }
+    }
+}
+
+async fn pull(control: &Control, task: &AssignedTask) -> Result<Answer, ControlError> {
+    images::fetch(control, task)
+        .await
+        .map_err(|error| ControlError::Conflict(error.to_string()))?;
+    for content in Vec::from_iter(task.spec.content_images()) {
+        // A volume may have the files already.
+        images::obtain(control, content).await;
+    }
+    Ok(Answer::default())
+}
+
+async fn probe(control: &Control, tasks: Vec<(TaskId, BTreeMap<u16, String>)>) -> Answer {
+    let (containers, keeper) = (&control.containers.list(), control.engine.keeper());
+    let samples = tasks.into_iter().map(|(task, ports)| async move {
+        let container = containers.iter().find(|container| container.id == task)?.status.id;
+        let passed = keeper.probe_ports(container, ports).await?;
+        let usage = keeper.usage(container).await;
+        let disks = usage.disks.values().map(|disk| disk.read_bytes + disk.written_bytes);
+        let received = usage.interfaces.values().map(|counters| counters[0]);
+        Some((passed, usage.cpu, disks.chain(received).sum()))
+    });
+    Answer { samples: join_all(samples).await, ..Answer::default() }
+}
+
+async fn on_part(
+    control: &Arc<Control>,
+    (id, index): (OperationId, usize),
+    part: RestorePart,
+    job: PartJob,
+) -> Result<Answer, ControlError> {
+    // The paths of bind mounts depend on the map.
+    if !control.node.network_map().boards.contains_key(&control.cluster.node) {
+        return Err(ControlError::Unavailable("the node is starting".to_owned()));
+    }
+    let (backups, key, mut answer) = (local(control), format!("{id}-{index}"), Answer::default());
+    let mut turn = control.backups.restores.take(id, matches!(job, PartJob::Clean { .. })).await;
+    let open = || backups.checkpoint(part.clone(), key.clone()).boxed();
+    match job {
+        _ if part.source == RestoreSource::Parent => {}
+        PartJob::Measure => answer.space = Some(open().await?.measure().boxed().await?),
+        PartJob::CheckFull => answer.is_full = open().await?.is_full().boxed().await?,
+        PartJob::Precopy => turn.run_long(open().await?.precopy().boxed()).await?,
+        PartJob::Seal => open().await?.seal().boxed().await?,
+        PartJob::Inspect => answer.notes = open().await?.inspect().boxed().await?,
+        PartJob::Revert { is_disposable } => {
+            answer.notes = open().await?.revert(is_disposable).boxed().await?
+        }
+        PartJob::Clean { keeps_displaced } => {
+            answer.notes = backups
+                .discard_checkpoint(part.clone(), key.clone(), keeps_displaced)
+                .boxed()
+                .await?;
+        }
+    }
+    if matches!(job, PartJob::Revert { .. }) {
+        answer.copy = backups.probe(&part.name).await?.map(Box::new);
+    }
+    Ok(answer)
+}

@@ -1,0 +1,57 @@
+//! Whether a checkpoint fits on the disks of its volumes.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use bramble_api_types::stack_update::CheckpointVolume;
+use bramble_cluster::{
+    UpdateSettings,
+    operation::{Operation, RestoreSource},
+};
+
+use super::jobs::{PartJob, on_parts};
+use crate::{Control, ControlError};
+
+/// The size above which the owner is asked once whether a volume is media.
+const LARGE_BYTES: u64 = 2 << 30;
+
+/// Describes the volumes, and says why they do not fit.
+pub(super) async fn measure(
+    control: &Arc<Control>,
+    operation: &Operation,
+    settings: &UpdateSettings,
+) -> Result<(Vec<CheckpointVolume>, Option<String>), ControlError> {
+    let (state, mut volumes, mut obstacle, mut disks) =
+        (control.cluster.state(), Vec::new(), None, BTreeMap::new());
+    let stack = operation.stacks.first().map_or("", String::as_str);
+    for (part, (node, answer)) in
+        operation.parts().iter().zip(on_parts(control, operation, PartJob::Measure).await?)
+    {
+        let (RestoreSource::Checkpoint(excluded), Some(space)) = (&part.source, answer.space)
+        else {
+            continue;
+        };
+        let (name, host) = (part.name.clone(), state.hostname(node));
+        let needed: &mut u64 = disks.entry((node, space.disk)).or_default();
+        *needed += space.needed;
+        if *needed > space.free {
+            obstacle = Some(format!(
+                "too little space for a checkpoint on the disk of {name} on {host}: it needs {} MiB, and {} MiB are available. Free some space, leave media out with --exclude, or delete an earlier checkpoint with `bramble stack checkpoint {stack} --discard`; nothing was changed",
+                needed.div_ceil(1 << 20),
+                space.free >> 20
+            ));
+        }
+        volumes.push(CheckpointVolume {
+            needs_choice: space.needed > LARGE_BYTES
+                && excluded.is_empty()
+                && !settings.included.contains(&name),
+            excluded: excluded
+                .iter()
+                .map(|path| if path.is_empty() { "." } else { path }.to_owned())
+                .collect(),
+            name,
+            node: host,
+            bytes: space.needed,
+        });
+    }
+    Ok((volumes, obstacle))
+}
