@@ -35,6 +35,8 @@ pub struct Files {
     is_volume: bool,
     /// Whether archives may delete files.
     is_incremental: bool,
+    /// Whether archives leave out the checkpoints of updates.
+    hides_checkpoints: bool,
 }
 
 /// A file's metadata.
@@ -99,9 +101,18 @@ pub enum FilesError {
 }
 
 impl Files {
+    /// Begins the name of an update's checkpoint, which the archive of a volume leaves out.
+    pub const CHECKPOINT_PREFIX: &str = ".bramble-restore-checkpoint-";
+
     /// The files below an open directory.
     pub fn new(root: OwnedFd) -> Self {
-        Self { root, limits: Limits::default(), is_volume: false, is_incremental: false }
+        Self {
+            root,
+            limits: Limits::default(),
+            is_volume: false,
+            is_incremental: false,
+            hides_checkpoints: false,
+        }
     }
 
     /// The files below a host directory.
@@ -115,7 +126,18 @@ impl Files {
     /// limited.
     pub fn of_volume(folder: &Path) -> Result<Self, FilesError> {
         let bounds = Limits { layer_entries: u64::MAX, expansion: u64::MAX, ..Limits::default() };
-        Ok(Self { limits: bounds, is_volume: true, ..Self::below(folder)? })
+        Ok(Self {
+            limits: bounds,
+            is_volume: true,
+            hides_checkpoints: true,
+            ..Self::below(folder)?
+        })
+    }
+
+    /// Makes archives include the directories that start with [`Self::CHECKPOINT_PREFIX`].
+    #[must_use]
+    pub fn with_checkpoints(self) -> Self {
+        Self { hides_checkpoints: false, ..self }
     }
 
     /// Returns a file's metadata. A final symbolic link is followed only with a trailing slash.

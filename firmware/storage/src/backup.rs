@@ -43,7 +43,7 @@ pub use exposure::SourceFacts;
 pub use group::StoredVolume;
 pub use holdings::Search;
 pub use repository::{Deposit, Inventory, MANIFEST_BYTES, StackFile, StoredBackup};
-pub use restore::{Growth, Loader, RestoreInput, StagedVolume};
+pub use restore::{Checkpoint, CheckpointSpace, Growth, Loader, RestoreInput, StagedVolume};
 pub use source::series_of;
 pub use spool::SpoolReader;
 pub use state::BackupState;

@@ -16,6 +16,7 @@ pub mod transfer;
 mod directory_watch;
 mod disk;
 mod reconciler;
+mod tree;
 mod tree_copy;
 
 pub use self::{disk::Disk, reconciler::Reconciler};

@@ -19,15 +19,35 @@ pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Copies the entry `name` of the directory `source`, or all of it for `.`, into `to/data`. Blocks.
 pub(crate) fn copy_entry(source: &Path, name: &str, to: &Path) -> io::Result<()> {
+    let (root, mut hidden) = (source.canonicalize()?.join(name), 0);
+    for path in crate::tree::checkpoints(&root)? {
+        hidden += directory_size(&root.join(path));
+    }
+    copy_files(Files::of_volume(source).map_err(io::Error::other)?, hidden, (source, name), to)
+}
+
+/// Copies a directory into `to/data`, including the checkpoints in it. Blocks.
+pub(crate) fn copy_with_checkpoints(source: &Path, to: &Path) -> io::Result<()> {
+    let files = Files::of_volume(source).map_err(io::Error::other)?;
+    copy_files(files.with_checkpoints(), 0, (source, "."), to)
+}
+
+/// `hidden` is the size of what `files` leaves out.
+fn copy_files(
+    files: Files,
+    hidden: u64,
+    (source, name): (&Path, &str),
+    to: &Path,
+) -> io::Result<()> {
     let size = |directory: &Path| {
         let (path, entry) = (directory.join(name), directory.join(name).symlink_metadata()?);
         io::Result::Ok(if entry.is_dir() { directory_size(&path) } else { entry.len() })
     };
-    let (bytes, space) = (size(source)?, rustix::fs::statvfs(to)?);
+    let (bytes, space) = (size(source)?.saturating_sub(hidden), rustix::fs::statvfs(to)?);
     let (reader, writer) = io::pipe()?;
     let pack = || {
         let mut writer = BufWriter::new(writer);
-        Files::of_volume(source)?.pack(&format!("/{name}"), &mut writer)?;
+        files.pack(&format!("/{name}"), &mut writer)?;
         writer.flush().map_err(FilesError::Write)
     };
     let unpack = || {

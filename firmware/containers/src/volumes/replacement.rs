@@ -4,6 +4,8 @@
 //! A mount point cannot be renamed, so its entries are moved one by one. Marker files in the staging
 //! directory make every step safe to repeat after a power cut.
 
+mod checkpoint;
+
 use std::{
     ffi::OsString,
     fs::{self, DirBuilder, File},
@@ -30,6 +32,8 @@ const NEW: &str = "new";
 /// The previous entries of a mount point.
 const OLD: &str = "old";
 const HIDDEN_PREFIX: &str = ".bramble-restore-";
+/// No volume's name starts with it, and startup does not remove it.
+const KEPT_PREFIX: &str = "+restore-";
 /// Marks a replacement that creates a named volume.
 const CREATES: &str = "creates";
 /// Holds the inode of the staged files. Repeating an exchange would otherwise reverse it.
@@ -58,7 +62,8 @@ impl Replacement {
         if !is_name(name) {
             return Err(unsuitable("invalid volume name"));
         }
-        let (home, kept) = (layout.volumes().join(name), key.map(|key| format!("+restore-{key}")));
+        let (home, kept) =
+            (layout.volumes().join(name), key.map(|key| format!("{KEPT_PREFIX}{key}")));
         replicated::check_usable(&home, name).map_err(|error| unsuitable(&error.to_string()))?;
         let staging = match replicated::mount_point(&home) {
             Some(image) => image.join(kept.as_deref().unwrap_or(REPLACEMENT)),
@@ -202,7 +207,7 @@ impl Replacement {
     }
 
     /// Puts the staged files in place. No container may be using the volume.
-    pub(crate) fn switch(&self) -> io::Result<()> {
+    pub fn switch(&self) -> io::Result<()> {
         if self.has(UNDONE)? {
             return Err(io::Error::other("the restore was undone"));
         }
@@ -258,20 +263,24 @@ impl Replacement {
         if_exists(fs::remove_dir_all(&self.staging)).map(drop)
     }
 
-    fn is_inside(&self) -> bool {
+    /// Whether the staging directory is inside the target, which is then a mount point.
+    pub fn is_inside(&self) -> bool {
         self.staging.starts_with(&self.target)
+    }
+
+    fn has_mount(&self) -> io::Result<bool> {
+        let mounts = MountTable::read()?;
+        Ok(match self.mount_entries()? {
+            Some(names) => names.iter().any(|name| mounts.contains_mount(&self.target.join(name))),
+            None => mounts.contains_mount(&self.target),
+        })
     }
 
     /// Deleting the previous files must not descend into another file system.
     fn require_no_mounts(&self) -> io::Result<()> {
-        let mounts = MountTable::read()?;
-        let has_mount = match self.mount_entries()? {
-            Some(names) => names.iter().any(|name| mounts.contains_mount(&self.target.join(name))),
-            None => mounts.contains_mount(&self.target),
-        };
         let reason = "it is or contains a mount point and cannot be replaced atomically: restore \
                       into a new volume and copy the files from there";
-        if has_mount { Err(unsuitable(reason)) } else { Ok(()) }
+        if self.has_mount()? { Err(unsuitable(reason)) } else { Ok(()) }
     }
 
     /// What a switch renames, and where to.
@@ -337,7 +346,7 @@ pub(crate) fn labels_of(directory: &Path) -> Labels {
 fn entries(directory: &Path) -> io::Result<Vec<OsString>> {
     let names = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name()));
     let mut names = names.collect::<io::Result<Vec<_>>>()?;
-    names.retain(|name| name != "lost+found" && !name.to_string_lossy().starts_with(HIDDEN_PREFIX));
+    names.retain(|name| name != "lost+found" && !Replacement::is_staging(name));
     Ok(names)
 }
 

@@ -166,7 +166,7 @@ impl TrackedFiles {
         &self,
         mut visitor: impl FnMut(&Visit<'_>) -> Result<(), FilesError>,
     ) -> Result<(), FilesError> {
-        walk(&self.root().map_err(|error| failed("/", error))?, &self.files.limits, &mut visitor)
+        walk(&self.root().map_err(|error| failed("/", error))?, &self.files, &mut visitor)
     }
 
     fn root(&self) -> io::Result<Found> {

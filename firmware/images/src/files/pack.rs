@@ -44,7 +44,7 @@ pub(super) struct Linked {
 /// Archives a resolved path recursively.
 pub(super) fn pack(found: &Found, files: &Files, archive: impl Write) -> Result<(), FilesError> {
     let mut packer = Packer::new(files, archive);
-    walk(found, &files.limits, &mut |visit| packer.write(visit))?;
+    walk(found, files, &mut |visit| packer.write(visit))?;
     packer.finish()
 }
 

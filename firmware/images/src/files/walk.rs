@@ -10,7 +10,7 @@ use rustix::{
     io::Errno,
 };
 
-use super::{FilesError, Found, failed};
+use super::{Files, FilesError, Found, failed};
 use crate::{Limits, directory::open_directory, unpack::readable};
 
 /// File systems that store nothing: proc, sysfs, cgroups, debugging.
@@ -53,11 +53,11 @@ type Visitor<'a> = dyn FnMut(&Visit<'_>) -> Result<(), FilesError> + 'a;
 /// Visits `found` and everything in it but sockets, each directory before its entries.
 pub(super) fn walk(
     found: &Found,
-    limits: &Limits,
+    files: &Files,
     visitor: &mut Visitor<'_>,
 ) -> Result<(), FilesError> {
     let Found { folder, own_name, name, stat } = found;
-    let parent = folder.as_fd();
+    let (parent, limits) = (folder.as_fd(), &files.limits);
     let root = Visit { ancestors: &[], directory: None, parent, own_name, name, stat };
     let (mut levels, mut name) = (Vec::from_iter(root.enter(limits, visitor)?), name.clone());
     while let Some(level) = levels.last_mut() {
@@ -68,7 +68,10 @@ pub(super) fn walk(
         };
         let entry = entry.map_err(|errno| failed(&readable(&name), errno.into()))?;
         let own_name = entry.file_name().to_bytes();
-        if matches!(own_name, b"." | b"..") {
+        if matches!(own_name, b"." | b"..")
+            || (files.hides_checkpoints
+                && own_name.starts_with(Files::CHECKPOINT_PREFIX.as_bytes()))
+        {
             continue;
         }
         if !name.is_empty() && !name.ends_with(b"/") {

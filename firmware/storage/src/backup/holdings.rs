@@ -83,13 +83,16 @@ pub(super) fn carry_over(old: &Path, new: &Path, directory: &Path) -> io::Result
     bramble_durable::create_dir_all(&to)?;
     for entry in fs::read_dir(&from)? {
         let name = entry?.file_name();
-        let file = name.to_string_lossy();
-        if is_backup(&file) || StackFile::parse(&file).is_some() || file.starts_with(MARKER_PREFIX)
-        {
+        if is_repository_file(&name.to_string_lossy()) {
             fs::rename(from.join(&name), to.join(&name))?;
         }
     }
     bramble_durable::sync_directory(&to)
+}
+
+/// Whether [`carry_over`] moves a file of this name.
+pub(super) fn is_repository_file(file: &str) -> bool {
+    is_backup(file) || StackFile::parse(file).is_some() || file.starts_with(MARKER_PREFIX)
 }
 
 /// A volume's backup or a stack's manifest, also while it is being written as `.NAME~RANDOM`.

@@ -1,5 +1,6 @@
 //! A node's jobs in a restore. Each can be repeated, because its progress is in the staging directory.
 
+mod checkpoint;
 mod growth;
 mod input;
 mod loader;
@@ -7,16 +8,24 @@ mod local;
 mod sandbox;
 mod stopped;
 
-use std::{fs, io, path::PathBuf};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
 
 use bramble_cluster::{
     BackupRule, BackupTarget, VolumeCopy, chain, has_shared_options,
     operation::{RestorePart, RestoreSource},
 };
-use bramble_containers::{HeldVolume, HoldError, Replacement, VisitedVolume, probe_volume};
+use bramble_containers::{HeldVolume, HoldError, Layout, Replacement, VisitedVolume, probe_volume};
 use futures_util::FutureExt;
 
-pub use self::{growth::Growth, input::RestoreInput, sandbox::Loader};
+pub use self::{
+    checkpoint::{Checkpoint, CheckpointSpace},
+    growth::Growth,
+    input::RestoreInput,
+    sandbox::Loader,
+};
 use super::{
     context::{Backups, on_thread},
     error::{BackupError, Result, cannot},
@@ -47,6 +56,22 @@ impl Backups {
         part: RestorePart,
         key: Option<String>,
     ) -> Result<StagedVolume> {
+        let staged = self.staged_by(part, move |layout, name, path| {
+            let found = match path {
+                Some(path) => Replacement::of_path(layout, name, path, key.as_deref()),
+                None => Replacement::of_volume(layout, name, key.as_deref()),
+            };
+            found.map_err(failed(&format!("restore {name}")))
+        });
+        staged.boxed().await
+    }
+
+    /// `find` gets the volume's name, and its host path if it has one.
+    async fn staged_by(
+        &self,
+        part: RestorePart,
+        find: impl FnOnce(&Layout, &str, Option<&Path>) -> Result<Replacement> + Send + 'static,
+    ) -> Result<StagedVolume> {
         let (name, keeper) = (part.name.clone(), self.engine.keeper());
         let (mut directory, mut visit) = (None, None);
         if name.starts_with('/') {
@@ -62,14 +87,7 @@ impl Backups {
         }
         let path = directory.clone().or_else(|| visit.as_ref().map(VisitedVolume::path));
         let layout = keeper.layout().clone();
-        let replacement = on_thread(move || {
-            let found = match path {
-                Some(path) => Replacement::of_path(&layout, &name, &path, key.as_deref()),
-                None => Replacement::of_volume(&layout, &name, key.as_deref()),
-            };
-            found.map_err(failed(&format!("restore {name}")))
-        });
-        let replacement = replacement.await?;
+        let replacement = on_thread(move || find(&layout, &name, path.as_deref())).await?;
         Ok(StagedVolume { backups: self.clone(), part, directory, replacement, _visit: visit })
     }
 
@@ -171,6 +189,10 @@ impl StagedVolume {
         self.on_disk("delete the staging directory", move |staging| {
             for directory in repositories.iter().filter(|_| is_committed) {
                 carry_over(&staging.previous(), staging.target(), directory)?;
+            }
+            if is_committed && staging.may_hold_previous()? {
+                // One that has no place belongs to a bind mount that the restore has removed.
+                checkpoint::carry_checkpoints(&staging.previous(), staging.target())?;
             }
             // A cluster that was recovered from an outdated log may not know of the switch.
             if !is_committed && staging.may_hold_previous()? {

@@ -93,8 +93,12 @@ pub(super) fn copy_within_reserve(mut data: impl Read, mut file: &File) -> io::R
 
 fn has_space(file: &File) -> bool {
     let Ok(disk) = fstatvfs(file) else { return true };
-    let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-    bytes(disk.f_bavail) >= RESERVE_BYTES.min(bytes(disk.f_blocks) / 10)
+    disk.f_bavail.saturating_mul(disk.f_frsize) >= reserve(&disk)
+}
+
+/// The bytes to leave free on a disk.
+pub(super) fn reserve(disk: &rustix::fs::StatVfs) -> u64 {
+    RESERVE_BYTES.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 10)
 }
 
 impl Shared {

@@ -242,7 +242,9 @@ impl Restic {
 
     /// Runs `restic backup`. Files of a running application may vanish if `is_live`.
     pub(super) async fn save(&self, arguments: &[&str], is_live: bool) -> Result<Summary> {
-        self.spawn_backup(arguments, is_live).await?.1.summary().await
+        let exclusion = format!("--exclude={}*", bramble_images::Files::CHECKPOINT_PREFIX);
+        let arguments = [&[exclusion.as_str()], arguments].concat();
+        self.spawn_backup(&arguments, is_live).await?.1.summary().await
     }
 
     /// Saves what `feed` writes as the file `path`.

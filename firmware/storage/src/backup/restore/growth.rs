@@ -70,7 +70,17 @@ impl Growth {
         runtime: Handle,
         cancel: CancellationToken,
     ) -> impl Read {
-        let make_room = move || loop {
+        Paced { input, make_room: Some(self.waiter(directory, runtime, cancel)) }
+    }
+
+    /// A function that blocks until there is room, and returns false if the volume cannot grow.
+    pub(super) fn waiter(
+        self,
+        directory: PathBuf,
+        runtime: Handle,
+        cancel: CancellationToken,
+    ) -> impl FnMut() -> bool {
+        move || loop {
             let Some((usable, _)) = self.sizes() else { return false };
             if used_percent(&directory).unwrap_or(0) < PAUSE_PERCENT {
                 return true;
@@ -79,8 +89,7 @@ impl Growth {
             {
                 return false;
             }
-        };
-        Paced { input, make_room: Some(make_room) }
+        }
     }
 
     async fn grows_beyond(&self, size: u64) -> bool {
@@ -96,7 +105,7 @@ impl Growth {
     }
 
     /// The usable and the requested size; `None` for a plain volume.
-    fn sizes(&self) -> Option<(u64, u64)> {
+    pub(super) fn sizes(&self) -> Option<(u64, u64)> {
         let map = self.backups.cluster.map();
         let replication = map.volumes.get(&self.volume?)?.replication.as_ref()?;
         Some((replication.usable_size, replication.size))

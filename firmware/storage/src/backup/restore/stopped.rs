@@ -80,6 +80,15 @@ impl StagedVolume {
         result
     }
 
+    /// Keeps a later job from starting containers that their owner has stopped since.
+    pub(super) async fn forget_users(&self) -> Result<()> {
+        self.on_disk("record the restarted containers", |staging| match staging.has(STOPPED)? {
+            true => bramble_durable::remove_file(&staging.file(STOPPED)),
+            false => Ok(()),
+        })
+        .await
+    }
+
     async fn stopped(&self) -> Result<String> {
         self.on_disk("list the stopped containers", |staging| {
             Ok(if_exists(fs::read_to_string(staging.file(STOPPED)))?.unwrap_or_default())

@@ -42,7 +42,7 @@ fn stage(layout: &Layout, from: &Path, staging: &Path, binds: &[String]) -> io::
     let target = File::open(staging)?;
     for name in DIRECTORIES.into_iter().filter(|name| from.join(name).is_dir()) {
         fs::create_dir_all(staging.join(name).join("data"))?;
-        tree_copy::copy_entry(&from.join(name), ".", &staging.join(name))?;
+        tree_copy::copy_with_checkpoints(&from.join(name), &staging.join(name))?;
     }
     if_exists(allocate(&staging.join("replicas/data")))?;
     let mut fingerprints = Fingerprints::read(layout);

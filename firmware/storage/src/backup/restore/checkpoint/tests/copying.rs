@@ -1,0 +1,222 @@
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash},
+    io::{self, BufRead, BufReader, Write},
+    os::unix::fs::{FileExt, MetadataExt, lchown, symlink},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    thread,
+    time::Instant,
+};
+
+use rustix::fs::{FallocateFlags, fallocate};
+
+use super::{super::space, CLOCK_TICK, Kind, SESSION, Scene, TREE, tree};
+
+fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
+}
+
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, limit: u64) -> u64 {
+        self.0 = hash(self.0);
+        self.0 % limit
+    }
+
+    /// Tries one change. There are few names, so they often change their type.
+    fn change(&mut self, root: &Path) -> io::Result<()> {
+        let [path, other] = [(); 2].map(|()| {
+            (0..=self.below(3))
+                .fold(root.to_owned(), |path, _| path.join(self.below(3).to_string()))
+        });
+        let open = || File::options().write(true).create(true).truncate(false).open(&path);
+        match self.below(12) {
+            0 | 1 => fs::create_dir_all(&path),
+            2 => crate::tree::remove(&path),
+            3 => fs::rename(&path, other),
+            4..=6 => fs::hard_link(&path, other),
+            7 => symlink(other, &path),
+            8 => lchown(&path, self.below(9).try_into().ok(), None),
+            9 if self.below(2) == 0 => open()?.set_len(self.below(20_000)),
+            9 => Ok(fallocate(
+                open()?,
+                FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
+                0,
+                8_192,
+            )?),
+            _ => {
+                let (file, time) = (open()?, path.metadata()?.modified()?);
+                file.write_all_at(&self.0.to_le_bytes(), self.below(20_000))?;
+                file.set_modified(time)
+            }
+        }
+    }
+}
+
+fn describe(root: &Path) -> Vec<String> {
+    let (mut lines, mut first_names, mut pending) = (vec![], BTreeMap::new(), vec![PathBuf::new()]);
+    while let Some(name) = pending.pop() {
+        let (path, found) = (root.join(&name), root.join(&name).symlink_metadata().unwrap());
+        if found.is_dir() {
+            pending
+                .extend(fs::read_dir(&path).unwrap().map(|it| name.join(it.unwrap().file_name())));
+            pending.sort();
+        }
+        let data = (found.is_file().then(|| hash(fs::read(&path).unwrap())), path.read_link().ok());
+        let first = first_names.entry(found.ino()).or_insert_with(|| name.clone());
+        lines.push(format!(
+            "{:?}",
+            (name, first, found.mode(), found.uid(), found.modified(), data)
+        ));
+    }
+    lines
+}
+
+#[test]
+fn the_seal_is_exact_after_concurrent_changes_and_interruptions() {
+    let scene = Scene::new(Kind::Named);
+    let (store, roots) = (&scene.store, [0, 1, 2, 3].map(|number| scene.path(&number.to_string())));
+    let change = |random: &mut Random, count| {
+        roots.iter().cycle().take(count).for_each(|root| drop(random.change(root)));
+    };
+    for seed in 0..30 {
+        let mut random = Random(seed);
+        roots.iter().try_for_each(crate::tree::remove).unwrap();
+        change(&mut random, 600);
+        store.begin().unwrap();
+        thread::sleep(CLOCK_TICK);
+        for is_live in [true, true, false] {
+            let mut steps = if random.below(3) == 0 { random.below(150) } else { u64::MAX };
+            let mut pace = |_| {
+                let count = if is_live && random.below(10) == 0 { 4 } else { 0 };
+                change(&mut random, count);
+                steps = steps.checked_sub(1).ok_or(io::ErrorKind::Interrupted)?;
+                Ok(())
+            };
+            let result = match is_live {
+                true => store.precopy(SESSION, &mut pace),
+                false => store.seal(SESSION, &mut pace),
+            };
+            assert!(result.is_ok() || steps == 0, "seed {seed}: {result:?}");
+            change(&mut random, if is_live || result.is_err() { 40 } else { 0 });
+        }
+        scene.seal();
+        assert_eq!(describe(&store.staging.files()), describe(&scene.path("")), "seed {seed}");
+        store.discard(false).unwrap();
+    }
+}
+
+#[test]
+fn every_kind_of_file_and_change_comes_back() {
+    let scene = Scene::new(Kind::Named);
+    tree("create", &scene.path(""));
+    scene.precopy();
+    tree("change", &scene.path(""));
+    let expected = tree("describe", &scene.path(""));
+    scene.seal();
+    scene.write("samba", "migrated");
+    scene.precopy();
+    assert_eq!(scene.seal(), 0);
+    scene.store.revert(false).unwrap();
+    assert_eq!(tree("describe", &scene.path("")), expected);
+}
+
+#[test]
+fn a_write_to_a_mapped_page_that_was_already_dirty_is_copied() {
+    let (scene, mut python) = (Scene::new(Kind::Named), Command::new("python3"));
+    python.args([TREE, "map"]).arg(scene.path("")).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut writer = python.spawn().unwrap();
+    let mut replies = BufReader::new(writer.stdout.take().unwrap()).lines();
+    let mut write = |letter| {
+        writeln!(writer.stdin.as_ref().unwrap(), "row {letter}").unwrap();
+        replies.next().unwrap().unwrap();
+    };
+    write('a');
+    scene.precopy();
+    write('b');
+    writer.wait().unwrap();
+    scene.seal();
+    assert_eq!(fs::read(scene.store.staging.files().join("row")).unwrap(), b"b");
+}
+
+#[test]
+fn only_a_new_session_reads_unchanged_files() {
+    for (session, expected) in [(SESSION, "odd"), (Some("reboot\n"), "old")] {
+        let scene = Scene::new(Kind::Named);
+        scene.write("row", "old");
+        scene.precopy();
+        let copy = scene.store.staging.files().join("row");
+        let time = copy.metadata().unwrap().modified().unwrap();
+        fs::write(&copy, "odd").and_then(|()| File::open(&copy)?.set_modified(time)).unwrap();
+        scene.store.seal(session, &mut |_| Ok(())).unwrap();
+        assert_eq!(fs::read_to_string(copy).unwrap(), expected);
+    }
+}
+
+#[test]
+fn a_directory_that_becomes_a_link_is_not_followed() {
+    let scene = Scene::new(Kind::Named);
+    fs::write(scene.disk.join("srv/row"), "outside").unwrap();
+    for mut steps in 1..=5 {
+        scene.write("directory/row", "inside");
+        let mut swap = |_| {
+            steps -= 1;
+            if steps == 0 {
+                fs::remove_dir_all(scene.path("directory"))?;
+                symlink(scene.disk.join("srv"), scene.path("directory"))?;
+            }
+            Ok(())
+        };
+        scene.store.begin().and_then(|()| scene.store.precopy(SESSION, &mut swap)).unwrap();
+        let copy = scene.store.staging.files().join("directory");
+        assert!(copy.is_symlink() || fs::read(copy.join("row")).unwrap_or_default() != b"outside");
+        fs::remove_file(scene.path("directory")).and_then(|()| scene.store.discard(false)).unwrap();
+    }
+}
+
+#[test]
+fn a_copy_that_does_not_fit_leaves_space() {
+    let scene = Scene::new(Kind::Named);
+    scene.write("large", &"x".repeat(15 << 20));
+    let (store, space) = (&scene.store, scene.store.measure(None).unwrap());
+    assert!(space.needed > space.free && !store.staging.file("").exists(), "{space:?}");
+    store.begin().unwrap();
+    let error = store.precopy(SESSION, &mut space::pace(scene.path(""), || false)).unwrap_err();
+    assert_eq!((error.kind(), store.is_full().unwrap()), (io::ErrorKind::StorageFull, false));
+}
+
+/// Rewrites a hundredth of the blocks after the pre-copy.
+fn seal_changes(disk: &str, files: u64, blocks: u64) {
+    let scene = Scene::with_size(Kind::Named, disk);
+    let name = |file: u64| format!("{}/{file}", file / 100);
+    let open = |file| File::options().write(true).open(scene.path(&name(file))).unwrap();
+    for file in 0..files {
+        scene.write(&name(file), "");
+        let mut file = open(file);
+        (0..blocks).try_for_each(|_| file.write_all(&[1; 4_096])).unwrap();
+    }
+    scene.precopy();
+    for block in (0..files * blocks).step_by(100) {
+        open(block / blocks).write_all_at(&[2; 4_096], block % blocks * 4_096).unwrap();
+    }
+    let started = Instant::now();
+    assert_eq!(scene.seal(), files * blocks / 100 * 4_096);
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    let memory = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
+    println!("{files} files: {:?}, {memory}", started.elapsed());
+}
+
+#[test]
+fn only_differing_blocks_are_written() {
+    seal_changes("32M", 4, 250);
+}
+
+#[test]
+#[ignore = "a benchmark that writes 4 GB"]
+fn seal_one_gigabyte() {
+    seal_changes("3G", 25_000, 10);
+    seal_changes("3G", 1, 250_000);
+}
