@@ -1,5 +1,7 @@
 //! Image pulls from Debian's registry, running beside the nodes.
 
+mod logins;
+
 use std::{
     fs::{self, File},
     path::{Path, PathBuf},

@@ -33,6 +33,7 @@ pub mod os;
 pub mod overview;
 pub mod privileges;
 pub mod protection;
+pub mod registry;
 pub mod rehearsal;
 pub mod replication;
 pub mod service;

@@ -54,6 +54,7 @@ mod os;
 mod overview;
 mod owner;
 mod protection;
+mod registries;
 mod rehearsal;
 mod services;
 mod stacks;

@@ -14,7 +14,7 @@ use bramble_control::Control;
 use crate::{
     absent, access, acme, admission, backups, build, certificate, cluster_backup, containers,
     diagnostics, disks, documents, events, exec, images, ingress, live, logs, metrics, networks,
-    nodes, operations, os, overview, owner, prefix::API_VERSION, protection, rehearsal,
+    nodes, operations, os, overview, owner, prefix::API_VERSION, protection, registries, rehearsal,
     routes::Routes, services, stacks, swarm, system, tasks, trace, usage, volumes, why,
 };
 
@@ -41,6 +41,7 @@ const RESOURCES: &[fn() -> Routes] = &[
     overview::routes,
     owner::routes,
     protection::routes,
+    registries::routes,
     rehearsal::routes,
     services::routes,
     stacks::routes,

@@ -26,7 +26,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 pub(crate) use self::outcome::read;
-use crate::{address::Address, disconnect};
+use crate::{address::Address, disconnect, docker_login};
 
 /// A request body.
 pub(crate) type Body = BoxBody<Bytes, std::io::Error>;
@@ -122,7 +122,11 @@ fn full(bytes: impl Into<Bytes>) -> Body {
 fn request(method: Method, path: &str, query: &Query, body: Body) -> Result<Request<Body>> {
     let content_type =
         if path == "/images/load" { "application/x-tar" } else { "application/json" };
-    Request::builder()
+    let mut request = Request::builder();
+    if path == "/build" {
+        request = request.header("x-registry-config", docker_login::build_header());
+    }
+    request
         .method(method)
         .uri(format!("{path}{}", query.0))
         .header(header::HOST, "bramble")

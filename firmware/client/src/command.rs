@@ -29,6 +29,7 @@ mod printable;
 mod protection;
 mod ps;
 mod question;
+mod registry;
 mod rehearse;
 mod service;
 mod stack;
@@ -96,10 +97,8 @@ pub struct Connection {
 
 impl Connection {
     fn client(&self) -> Result<Client> {
-        let usual = || std::env::home_dir().map(|home| home.join(".docker"));
-        let folder = std::env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(usual);
         let is_asked = self.context.is_some() || self.host.is_none();
-        let context = match folder.filter(|_| is_asked) {
+        let context = match context::directory().filter(|_| is_asked) {
             Some(folder) => context::find(&folder, self.context.as_deref())?,
             None => None,
         };
@@ -154,6 +153,9 @@ pub enum Command {
     /// Manage images
     #[command(subcommand)]
     Image(image::Image),
+    /// Manage the cluster's logins to private registries
+    #[command(subcommand)]
+    Registry(registry::Registry),
     /// Manage the cluster
     #[command(subcommand, alias = "swarm")]
     Cluster(cluster::Cluster),
@@ -218,6 +220,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Secret(verb) => verb.run(&client, ObjectKind::Secret).await,
             Command::Config(verb) => verb.run(&client, ObjectKind::Config).await,
             Command::Image(verb) => verb.run(&client).await,
+            Command::Registry(verb) => verb.run(&client).await,
             Command::Cluster(verb) => verb.run(&client).await,
             Command::Os(verb) => verb.run(&client).await,
             Command::Ps(verb) => verb.run(&client).await,

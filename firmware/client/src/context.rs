@@ -17,6 +17,12 @@ pub(crate) struct DockerContext {
     pub(crate) certificates: PathBuf,
 }
 
+/// Docker's configuration directory.
+pub(crate) fn directory() -> Option<PathBuf> {
+    let usual = || std::env::home_dir().map(|home| home.join(".docker"));
+    std::env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(usual)
+}
+
 /// Finds the named context, or else the current one if it uses TLS. `folder` is Docker's
 /// configuration directory, `~/.docker`.
 pub(crate) fn find(folder: &Path, name: Option<&str>) -> Result<Option<DockerContext>> {

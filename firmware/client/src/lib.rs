@@ -22,6 +22,7 @@ mod card;
 mod command;
 mod context;
 mod disconnect;
+mod docker_login;
 
 pub use api::{Client, Query};
 #[cfg(target_os = "linux")]

@@ -15,6 +15,7 @@ mod operations;
 mod os_rollout;
 mod prefetch;
 mod protection;
+mod registry_logins;
 mod restore;
 mod rollback;
 mod services;
@@ -153,6 +154,10 @@ impl ClusterState {
             Command::Protection(command) => self.apply_protection(command, stamp),
             Command::Disk(command) => self.apply_disk(command, stamp),
             Command::SetUpdateSettings(name, settings) => self.set_update_settings(name, settings),
+            Command::SetRegistryLogin { registry, credentials, replaces } => {
+                self.set_registry_login(registry, credentials, replaces, stamp)
+            }
+            Command::RemoveRegistryLogin(registry) => Ok(self.remove_registry_login(registry)),
             Command::SetStackOwner { name, owner } => self.set_stack_owner(name, *owner),
             Command::SetStackStopped { name, is_stopped } => {
                 self.set_stack_stopped(name, *is_stopped, stamp)

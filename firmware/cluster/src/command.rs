@@ -375,6 +375,17 @@ pub enum Command {
     Disk(crate::DiskCommand),
     /// Replaces the update settings of a stored stack. See [`crate::Feature::Updates`].
     SetUpdateSettings(String, Box<crate::UpdateSettings>),
+    /// Stores the login of a registry. See [`crate::Feature::RegistryLogins`].
+    SetRegistryLogin {
+        /// The registry.
+        registry: String,
+        /// Its credentials.
+        credentials: crate::Content,
+        /// Older credentials of the same account, which the registry's services give up.
+        replaces: Vec<crate::Content>,
+    },
+    /// Removes the login of a registry.
+    RemoveRegistryLogin(String),
 }
 
 /// A node to admit.

@@ -43,6 +43,7 @@ impl ClusterState {
             acme,
             protection,
             disks,
+            registry_logins,
             // Saved beside the content.
             version: _,
             images: _,
@@ -86,6 +87,7 @@ impl ClusterState {
             ingress_settings: ingress_settings.clone(),
             acme: acme.clone(),
             disks: crate::DiskSpecs::clone(disks),
+            registry_logins: copies(registry_logins),
             // Chosen targets and imports concern the old nodes.
             protection: protection.as_ref().map(|own| {
                 let (default, stacks) = (own.default.clone(), own.stacks.clone());

@@ -47,6 +47,8 @@ pub enum Feature {
     ComposeTasks,
     /// Updates with a checkpoint, and services that are closed to clients.
     Updates,
+    /// Stored registry logins.
+    RegistryLogins,
 }
 
 /// A member's release lacks a feature.
@@ -77,6 +79,7 @@ impl Feature {
                 Command::Disk(crate::DiskCommand::Remove(String::new()))
             }
             Self::Updates => Command::SetUpdateSettings(String::new(), Box::default()),
+            Self::RegistryLogins => Command::RemoveRegistryLogin(String::new()),
             Self::Offsite => Command::Offsite(OffsiteCommand::Disable),
             Self::OffsiteVolumes => {
                 let volumes = [Default::default()].into();
@@ -124,6 +127,7 @@ impl fmt::Display for Feature {
             Self::Disks => "disks and shares",
             Self::ComposeTasks => "Compose's task life cycle",
             Self::Updates => "updates with a checkpoint",
+            Self::RegistryLogins => "stored registry logins",
             Self::Offsite => "off-site backups",
             Self::OffsiteVolumes => "off-site status for each volume",
             Self::Ingress => "ingress",

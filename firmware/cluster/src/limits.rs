@@ -38,6 +38,8 @@ pub const STACK_REVISION_BYTES: usize = 4 * 1_024 * 1_024;
 pub const STACKS_BYTES: usize = 16 * 1_024 * 1_024;
 /// Bytes in a service's registry credentials. Cloud providers' tokens take several kilobytes.
 pub const LOGIN_BYTES: usize = 32 * 1_024;
+/// Stored registry logins.
+pub const REGISTRY_LOGINS: usize = 64;
 /// Client credentials in a cluster. Every node stores all of them.
 pub const ACCESSES: usize = 256;
 /// Standalone containers on overlay networks.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Access, ClusterId, ClusterSpec, Document, Image, Labels, Network, NodeId, PasswordHash,
     Service, Stack, Timestamp, Version, Volume, acme::Acme, ingress::IngressSettings,
-    snapshot::written_task::WrittenTask,
+    snapshot::written_task::WrittenTask, state::registry_login::RegistryLogin,
 };
 
 /// The state at one log entry, without the cluster's members and keys.
@@ -64,6 +64,8 @@ pub struct ClusterContent {
     pub(crate) protection: Option<Arc<crate::Protection>>,
     /// The disks and shares.
     pub(crate) disks: crate::DiskSpecs,
+    /// The registry logins.
+    pub(crate) registry_logins: Vec<RegistryLogin>,
 }
 
 /// A step of a restore. Variants are only ever appended.
@@ -122,6 +124,7 @@ impl ClusterContent {
             acme,
             protection,
             disks,
+            registry_logins,
         } = self;
         let empty = Self::default;
         let mut parts = vec![Self {
@@ -134,6 +137,9 @@ impl ClusterContent {
             ..empty()
         }];
         parts.extend(acme.map(|it| Self { acme: Some(it), ..empty() }));
+        parts.extend(
+            registry_logins.into_iter().map(|it| Self { registry_logins: vec![it], ..empty() }),
+        );
         parts.extend(networks.into_iter().map(|it| Self { networks: vec![it], ..empty() }));
         parts.extend(documents.into_iter().map(|it| Self { documents: vec![it], ..empty() }));
         parts.extend(services.into_iter().map(|it| Self { services: vec![it], ..empty() }));

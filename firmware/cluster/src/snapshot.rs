@@ -19,6 +19,7 @@ use crate::{
     format::{self, FormatError, Used, Vocabulary},
     index::Index,
     restore::RestoreState,
+    state::registry_login::RegistryLogin,
     table::{Objects, Table},
 };
 
@@ -63,6 +64,7 @@ struct Snapshot {
     operations: Arc<Vec<Arc<crate::operation::Operation>>>,
     protection: Option<Arc<crate::Protection>>,
     disks: Arc<crate::DiskSpecs>,
+    registry_logins: Vec<Arc<RegistryLogin>>,
 }
 
 impl Vocabulary {
@@ -108,6 +110,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         operations,
         protection,
         disks,
+        registry_logins,
         index: _,
         last_origin: _,
     } = state;
@@ -139,6 +142,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         operations: Arc::clone(operations),
         protection: protection.clone(),
         disks: Arc::clone(disks),
+        registry_logins: registry_logins.values().cloned().collect(),
     }
 }
 
@@ -172,6 +176,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         operations,
         protection,
         disks,
+        registry_logins,
     } = format::decode_whole(bytes)?;
     let mut state = ClusterState {
         version,
@@ -192,6 +197,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         operations,
         protection,
         disks,
+        registry_logins: registry_logins.into_iter().map(|it| (it.registry.clone(), it)).collect(),
         stacks: stacks.into_iter().map(|stack| (stack.name.clone(), stack)).collect(),
         // These are filled below, together with the index.
         services: Table::default(),

@@ -1,5 +1,7 @@
 //! The replicated state: every object of the cluster, and the look-ups that follow from them.
 
+pub(crate) mod registry_login;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
@@ -41,6 +43,7 @@ pub struct ClusterState {
     pub(crate) operations: Arc<Vec<Arc<crate::operation::Operation>>>,
     pub(crate) protection: Option<Arc<crate::Protection>>,
     pub(crate) disks: Arc<crate::DiskSpecs>,
+    pub(crate) registry_logins: Objects<String, registry_login::RegistryLogin>,
     pub(crate) index: Index,
     /// That of the task that was created last: the next one may share it.
     pub(crate) last_origin: Option<Arc<Origin>>,
@@ -73,6 +76,7 @@ impl PartialEq for ClusterState {
             operations,
             protection,
             disks,
+            registry_logins,
             index: _,
             last_origin: _,
         } = self;
@@ -98,6 +102,7 @@ impl PartialEq for ClusterState {
             && *operations == other.operations
             && *protection == other.protection
             && *disks == other.disks
+            && *registry_logins == other.registry_logins
     }
 }
 

@@ -114,7 +114,7 @@ pub use pull::{PullError, Pulled};
 pub use registry::{
     Access, Answer, Call, Content, Credentials, DownloadError, ParseProxyError, Proxies,
     PullRefused, ReadAuthorityError, Registries, RegistryError, RegistryOptions, RegistrySource,
-    Resolved, Session, registry_of_login,
+    Resolved, Session,
 };
 pub use rootfs::RootfsError;
 pub use save::SaveError;

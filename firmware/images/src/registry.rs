@@ -14,6 +14,7 @@ mod refusal;
 mod resolve;
 mod session;
 mod source;
+mod tags;
 mod token;
 
 use std::{
@@ -108,6 +109,9 @@ pub struct Credentials {
     /// A refresh token from the registry, which replaces the user name and password.
     #[serde(rename = "identitytoken")]
     pub identity_token: String,
+    /// The only registry that may receive them. If empty, that of the image that they came with.
+    #[serde(rename = "serveraddress", skip_serializing_if = "String::is_empty")]
+    pub server_address: String,
 }
 
 impl Credentials {
@@ -119,6 +123,12 @@ impl Credentials {
     /// Whether the credentials are empty.
     pub fn is_nobody(&self) -> bool {
         self.username.is_empty() && self.identity_token.is_empty()
+    }
+
+    /// Whether they may be sent to a registry, as [`ImageName::registry`] names it.
+    pub fn is_for(&self, registry: &str) -> bool {
+        self.server_address.is_empty()
+            || ImageName::registry_of_login(&self.server_address) == registry
     }
 
     /// Writes them for [`Self::read`].
@@ -171,6 +181,7 @@ impl Registries {
         let (registry, path) = split(name);
         let host = if registry == DOCKER_HUB.0 { DOCKER_HUB.1 } else { registry };
         let origin = self.origin(host);
+        let credentials = credentials.filter(|it| it.is_for(&name.registry()));
         Session::new(self.clone(), registry, path, origin, credentials, access)
     }
 
@@ -196,7 +207,7 @@ impl Registries {
 
     /// Creates a session without a repository, for checking credentials.
     pub fn login(&self, registry: &str, credentials: Credentials) -> Session {
-        let registry = registry_of_login(registry);
+        let registry = &*ImageName::registry_of_login(registry);
         let host = if registry == DOCKER_HUB.0 { DOCKER_HUB.1 } else { registry };
         Session::new(self.clone(), registry, "", self.origin(host), Some(credentials), Access::Pull)
     }
@@ -213,16 +224,6 @@ impl Registries {
 
     fn client(&self) -> Client {
         Client::new(self.0.connector.clone().with_insecure(&self.0.options.insecure))
-    }
-}
-
-/// Normalizes a `docker login` address to the registry in image names. Docker Hub has several.
-pub fn registry_of_login(address: &str) -> &str {
-    let address = address.strip_prefix("https://").unwrap_or(address);
-    let address = address.strip_prefix("http://").unwrap_or(address);
-    match address.split('/').next().unwrap_or_default() {
-        "" | "index.docker.io" | "registry-1.docker.io" => DOCKER_HUB.0,
-        other => other,
     }
 }
 

@@ -71,7 +71,7 @@ pub fn detached_task(
         is_withheld: false,
         attachments: Vec::new(),
         home_places: Vec::new(),
-        registry_login: service.spec.registry_login.clone(),
+        registry_login: state.login_for(&service.spec),
         volumes: Vec::new(),
         service_labels: service.spec.labels.clone(),
         network_of: None,
@@ -90,6 +90,7 @@ pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: N
         || before.cluster() != after.cluster()
         || before.networks() != after.networks()
         || before.images() != after.images()
+        || before.registry_logins() != after.registry_logins()
         || before.volumes() != after.volumes()
         || before.stacks().keys().ne(after.stacks().keys())
         || changes
@@ -214,7 +215,7 @@ fn assigned<'a>(task: &'a Task, images: &mut Images<'a>, has_compose_tasks: bool
         volumes: volumes.unwrap_or_default(),
         attachments: attachments(state, task),
         home_places: home_places(state, task),
-        registry_login: service.map(|it| it.spec.registry_login.clone()).unwrap_or_default(),
+        registry_login: service.map(|it| state.login_for(&it.spec)).unwrap_or_default(),
     }
 }
 

@@ -19,7 +19,7 @@ use bramble_control::{
     peer::REGISTRY_AUTH,
 };
 use bramble_images::Credentials;
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::error::ApiError;
@@ -27,32 +27,27 @@ use crate::error::ApiError;
 /// The header with credentials for all registries, since a build may pull from several.
 const REGISTRY_CONFIG: HeaderName = HeaderName::from_static("x-registry-config");
 
-/// As Docker writes it.
-#[derive(Deserialize, Default)]
-#[serde(default)]
-pub(super) struct AuthConfig {
-    #[serde(flatten)]
-    credentials: Credentials,
-    #[serde(rename = "serveraddress")]
-    server_address: String,
-}
-
-impl AuthConfig {
-    fn credentials(self) -> Option<Credentials> {
-        (!self.credentials.is_nobody()).then_some(self.credentials)
-    }
-}
-
 /// The credentials that a request carries, if it does.
 pub(crate) fn of_request(headers: &HeaderMap) -> Option<Credentials> {
-    read::<AuthConfig>(headers, &REGISTRY_AUTH)?.credentials()
+    read::<Credentials>(headers, &REGISTRY_AUTH).filter(|it| !it.is_nobody())
+}
+
+/// The credentials of a request about a stack, whose images may come from several registries.
+pub(crate) fn of_stack(headers: &HeaderMap) -> Result<Option<Credentials>, ControlError> {
+    match of_request(headers) {
+        Some(credentials) if credentials.server_address.is_empty() => {
+            let message = "X-Registry-Auth must name its registry in `serveraddress` for a stack";
+            Err(ControlError::BadRequest(message.to_owned()))
+        }
+        credentials => Ok(credentials),
+    }
 }
 
 /// The credentials for all registries that a build request carries.
 pub(crate) fn logins(headers: &HeaderMap) -> Logins {
-    let configs: Option<BTreeMap<String, AuthConfig>> = read(headers, &REGISTRY_CONFIG);
+    let configs: Option<BTreeMap<String, Credentials>> = read(headers, &REGISTRY_CONFIG);
     let configs = configs.into_iter().flatten();
-    Logins::new(configs.filter_map(|(address, config)| Some((address, config.credentials()?))))
+    Logins::new(configs.filter(|(_, credentials)| !credentials.is_nobody()))
 }
 
 /// Decodes a base64 JSON header with any padding. As in Docker, invalid values are ignored, because
@@ -68,10 +63,10 @@ fn read<T: DeserializeOwned>(headers: &HeaderMap, name: &HeaderName) -> Option<T
 /// `POST /auth`: whether a registry takes these credentials.
 pub(super) async fn log_in(
     State(control): State<Arc<Control>>,
-    Json(config): Json<AuthConfig>,
+    Json(config): Json<Credentials>,
 ) -> Result<Json<Value>, ApiError> {
     let registry = config.server_address.clone();
-    let credentials = config.credentials().ok_or_else(|| {
+    let credentials = (!config.is_nobody()).then_some(config).ok_or_else(|| {
         ControlError::BadRequest("a username and a password are required to log in".to_owned())
     })?;
     logins::check(&control, &registry, credentials).await?;

@@ -143,6 +143,7 @@ impl ClusterState {
             acme,
             protection,
             disks,
+            registry_logins,
         } = part;
         if let Some(settings) = settings {
             let own = &self.cluster().ok_or_else(no_cluster)?.spec;
@@ -157,6 +158,9 @@ impl ClusterState {
         Arc::make_mut(&mut self.disks).extend(disks);
         // The password and credentials of the person who restores must keep working.
         self.owner_password = self.owner_password.take().or(password);
+        for login in registry_logins {
+            self.registry_logins.entry(login.registry.clone()).or_insert_with(|| Arc::new(login));
+        }
         for access in accesses {
             if self.accesses.check_new(access.id, &access.name).is_ok() {
                 self.accesses.put(access);
@@ -182,15 +186,7 @@ impl ClusterState {
             self.stacks.insert(stack.name.clone(), Arc::new(Stack { revisions, ..stack }));
         }
         for volume in volumes {
-            // The old location of a volume must not make a member delete or trust its copy.
-            if self.member(volume.node).is_some() {
-                let reason = format!(
-                    "node {} belongs to the backup's cluster: use blank nodes",
-                    volume.hostname
-                );
-                return Err(Rejection::invalid("restore", reason));
-            }
-            self.install_volume(volume, stamp);
+            self.install_volume(volume, stamp)?;
         }
         self.restore_mut().node_labels.extend(node_labels);
         for task in finished_tasks {
@@ -219,14 +215,24 @@ impl ClusterState {
         Ok(())
     }
 
-    fn install_volume(&mut self, volume: Volume, stamp: Stamp) {
+    fn install_volume(&mut self, volume: Volume, stamp: Stamp) -> Result<(), Rejection> {
+        // The old location of a volume must not make a member delete or trust its copy.
+        if self.member(volume.node).is_some() {
+            let reason = format!(
+                "node {} belongs to the backup's cluster: use blank nodes",
+                volume.hostname
+            );
+            return Err(Rejection::invalid("restore", reason));
+        }
         let id = volume.copy.id;
         // A disk that survived may be in a new node already. A lower epoch is an outdated copy.
         if self.volumes.get(id).is_some_and(|found| found.copy.epoch >= volume.copy.epoch) {
-            return self.volumes.change(id, stamp.version, |found| found.users = volume.users);
+            self.volumes.change(id, stamp.version, |found| found.users = volume.users);
+            return Ok(());
         }
         self.restore_mut().former_nodes.insert(volume.node);
         self.volumes.put(Volume { version: stamp.version, ..volume });
+        Ok(())
     }
 }
 

@@ -6,7 +6,7 @@ use bramble_cluster::Image;
 use bramble_images::{Credentials, ImageConfig};
 use tokio::time::timeout;
 
-use super::resolve::overrides_registry;
+use super::{resolve::overrides_registry, stored_logins};
 use crate::{Control, lookup, peer};
 
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,6 +24,7 @@ pub async fn declared_volumes(
         && let Ok(name) = name.parse()
     {
         let known = known.map(|image| image.digest);
+        let credentials = stored_logins::select(control, &name, credentials).await;
         let request = control.images.registries().newer_config(&name, credentials, known);
         if let Ok(Some(config)) = timeout(REGISTRY_TIMEOUT, request).await {
             return Some(config.volumes);

@@ -12,6 +12,7 @@ use bramble_images::{
 use super::{
     catalog::{self, CatalogImage, Scope},
     logins::Logins,
+    stored_logins,
 };
 use crate::Control;
 
@@ -70,6 +71,7 @@ pub(super) async fn pull<P: FnMut(Progress) + Send + 'static>(
     credentials: Option<Credentials>,
     progress: impl Fn() -> P,
 ) -> Result<Pulled, PullError> {
+    let credentials = stored_logins::select(control, name, credentials).await;
     let images = catalog::list(control, Scope::Cluster).await;
     let holders = |digest: Digest| {
         let digest = digest.to_string();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bramble_cluster::{ImageName, chain};
-use bramble_images::{Credentials, registry_of_login};
+use bramble_images::Credentials;
 use hyper::StatusCode;
 
 use crate::{Control, ControlError};
@@ -15,13 +15,12 @@ pub struct Logins(BTreeMap<String, Credentials>);
 impl Logins {
     /// Takes pairs of a server address, as in Docker's `config.json`, and its credentials.
     pub fn new(logins: impl Iterator<Item = (String, Credentials)>) -> Self {
-        Self(logins.map(|(address, it)| (registry_of_login(&address).to_owned(), it)).collect())
+        Self(logins.map(|(address, it)| (ImageName::registry_of_login(&address), it)).collect())
     }
 
     /// The credentials for an image's registry.
     pub fn of(&self, image: &ImageName) -> Option<Credentials> {
-        let registry = image.repository().split('/').next().unwrap_or_default();
-        self.0.get(registry).cloned()
+        self.0.get(&image.registry()).cloned()
     }
 }
 

@@ -7,7 +7,7 @@ use bramble_cluster::{Digest, ImageName, Platform, chain};
 use bramble_engine::Event;
 use bramble_images::{Credentials, FetchError, Progress, PullError, native_platform};
 
-use super::{fetch, resolve::status};
+use super::{fetch, resolve::status, stored_logins};
 use crate::{Control, ControlError};
 
 /// The result of a pull.
@@ -103,6 +103,7 @@ async fn tags(
         "{} is not available from a registry",
         name.familiar_repository()
     ));
+    let credentials = stored_logins::select(control, name, credentials).await;
     for mut session in control.images.registries().sessions(name, credentials) {
         match session.tags().await {
             Ok(tags) => return Ok(tags),

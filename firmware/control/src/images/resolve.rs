@@ -11,8 +11,8 @@ use futures_util::future::join_all;
 use hyper::StatusCode;
 use tokio::time::timeout;
 
-use super::NODE_ROUTE;
-use crate::{Control, ControlError, lookup, peer};
+use super::{NODE_ROUTE, stored_logins};
+use crate::{Control, ControlError, lookup, peer, services::request};
 
 /// How long a registry may take to resolve a name.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -54,6 +54,11 @@ pub(crate) async fn overrides_registry(
     !join_all(queries).await.into_iter().flatten().flatten().any(|tags| tags.contains(&tag))
 }
 
+/// The credentials for a service's image: its own, or else the cluster's. Runs on the leader.
+pub fn login_for(control: &Control, spec: &ServiceSpec) -> Option<Credentials> {
+    Credentials::read(&control.cluster.state().login_for(spec))
+}
+
 /// Resolves an image name.
 ///
 /// An image that a user loaded, built or tagged wins. One that was pulled may be
@@ -77,6 +82,7 @@ pub async fn of(
         return Ok(own.clone());
     }
     let parsed = parsed.map_err(|error| ControlError::invalid(&error))?;
+    let credentials = stored_logins::select(control, &parsed, credentials).await;
     let response =
         timeout(REGISTRY_TIMEOUT, control.images.registries().resolve(&parsed, credentials)).await;
     let running = known.and_then(|image| newer_in_use(&state, &parsed, image));
@@ -84,7 +90,13 @@ pub async fn of(
         (Ok(Ok(resolved)), _) | (_, Some(resolved)) => Ok(resolved),
         (Ok(Err(error)), None) => {
             let status = status(error.refusal());
-            let message = format!("no such image: {}: {}", parsed.familiar(), chain(&error));
+            let mut message = format!("no such image: {}: {}", parsed.familiar(), chain(&error));
+            if error.refusal().is_denied() {
+                message += &format!(
+                    "; for a private image, run `bramble registry login {}` or open Settings > Registries",
+                    parsed.registry()
+                );
+            }
             Err(match status {
                 StatusCode::INTERNAL_SERVER_ERROR => ControlError::Unavailable(message),
                 status => ControlError::Refused { status, message },
@@ -148,7 +160,7 @@ pub(crate) async fn published_digest(control: &Control, spec: &ServiceSpec) -> O
     if overrides_registry(control, known, name).await {
         return own;
     }
-    let credentials = Credentials::read(&spec.registry_login);
+    let credentials = login_for(control, spec);
     let response =
         timeout(REGISTRY_TIMEOUT, control.images.registries().digest(&parsed, credentials)).await;
     response.ok().flatten()
@@ -162,6 +174,12 @@ pub async fn pin(
     spec: &mut ServiceSpec,
     previous: Option<&ServiceSpec>,
 ) -> Result<Option<String>, ControlError> {
+    // A stack's request carries one login, whatever the registries of its services.
+    if let Some(login) = Credentials::read(&spec.registry_login)
+        && !spec.registry().is_some_and(|registry| login.is_for(&registry))
+    {
+        spec.registry_login = request::stored_login(spec, previous);
+    }
     let ImageReference { name, digest } = &spec.task.container.image;
     if let Some(previous) = previous.map(|previous| &previous.task)
         && previous.container.image == spec.task.container.image

@@ -6,8 +6,8 @@ use bramble_api_types::{
     InvalidField, container::write_image, service as json, submitted::Submitted,
 };
 use bramble_cluster::{
-    ClusterState, ContainerNetwork, Content, DocumentId, ImageName, PortConfig, PublishMode,
-    Rejection, ServiceSpec,
+    ClusterState, ContainerNetwork, Content, DocumentId, PortConfig, PublishMode, Rejection,
+    ServiceSpec,
 };
 
 use super::{data, preflight};
@@ -87,11 +87,7 @@ pub(crate) fn pin(
 /// The credentials of the previous specification, unless they are for another registry. Read-only
 /// clients can plan a stack, and must not have them sent to a server of their choice.
 pub(crate) fn stored_login(spec: &ServiceSpec, previous: Option<&ServiceSpec>) -> Content {
-    let registry = |spec: &ServiceSpec| {
-        let name: ImageName = spec.task.container.image.name.parse().ok()?;
-        name.full().split('/').next().map(str::to_owned)
-    };
-    let previous = previous.filter(|previous| registry(previous) == registry(spec));
+    let previous = previous.filter(|previous| previous.registry() == spec.registry());
     previous.map(|previous| previous.registry_login.clone()).unwrap_or_default()
 }
 

@@ -1,14 +1,16 @@
-// Settings: the cluster, ingress, and who has access.
+// Settings: the cluster, ingress, registries, and who has access.
 
 import { href } from '../lib/router.js';
 import { html, PageHeader, Tabs } from '../ui.js';
 import { Access } from './settings/access.js';
 import { General } from './settings/general.js';
 import { Ingress } from './settings/ingress.js';
+import { Registries } from './settings/registries.js';
 
 const SECTIONS = [
   { id: 'general', label: 'General', Content: General },
   { id: 'ingress', label: 'Ingress', Content: Ingress },
+  { id: 'registries', label: 'Registries', Content: Registries },
   { id: 'access', label: 'Password and access', Content: Access },
 ];
 

@@ -9,6 +9,7 @@ use bramble_cluster::{
 use bramble_config::Config;
 use bramble_containers::Volume;
 use bramble_engine::Container;
+use bramble_images::Credentials;
 
 use super::redactor::{Redactor, urls};
 
@@ -72,6 +73,7 @@ impl Sensitive {
             self.add_service(&service.spec);
             service.previous_spec.iter().for_each(|spec| self.add_service(spec));
         }
+        state.registry_logins().values().for_each(|login| self.add_login(&login.credentials));
         state.tasks().values().for_each(|task| self.add_task(&task.spec));
         for document in state.documents().values() {
             self.add_labels(&document.spec.labels);
@@ -88,7 +90,7 @@ impl Sensitive {
 
     pub(super) fn add_assigned_task(&mut self, task: &AssignedTask) {
         self.add_task(&task.spec);
-        self.add(&String::from_utf8_lossy(&task.registry_login));
+        self.add_login(&task.registry_login);
     }
 
     pub(super) fn add_container(&mut self, container: &Container) {
@@ -123,7 +125,14 @@ impl Sensitive {
     fn add_service(&mut self, spec: &ServiceSpec) {
         self.add_labels(&spec.labels);
         self.add_task(&spec.task);
-        self.add(&String::from_utf8_lossy(&spec.registry_login));
+        self.add_login(&spec.registry_login);
+    }
+
+    fn add_login(&mut self, login: &[u8]) {
+        self.add(&String::from_utf8_lossy(login));
+        if let Some(Credentials { password, identity_token, .. }) = Credentials::read(login) {
+            self.add_all([&password, &identity_token]);
+        }
     }
 
     fn add_task(&mut self, spec: &TaskSpec) {

@@ -60,7 +60,7 @@ fn order(state: &ClusterState, service: &Service, node: &Node) -> Option<Prefetc
             || state.image_by_name(&reference.name) == image,
         image: reference.digest.or_else(|| image.map(|image| image.digest)),
         holders,
-        registry_login: may_pull.then(|| service.spec.registry_login.clone()),
+        registry_login: may_pull.then(|| state.login_for(&service.spec)),
         size: missing.map(|image| image.size).fold(0, u64::saturating_add),
         contents: contents.iter().map(|image| (image.digest, peers(image))).collect(),
     })

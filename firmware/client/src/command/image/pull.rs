@@ -6,8 +6,9 @@ use clap::Args;
 use indicatif::ProgressBar;
 
 use crate::{
-    api::{Client, Query, lines::Lines},
+    api::{Client, Query, lines::Lines, no_body},
     command::{human::decimal_size, output::print, transfer::start_bar},
+    docker_login,
 };
 
 const LINE_BYTES_MAX: usize = 64 << 10;
@@ -30,7 +31,9 @@ impl Pull {
         let image = with_default_tag(&self.image);
         let query =
             Query::new().with("fromImage", &image).with_optional("node", self.node.as_deref());
-        let body = client.trigger("/images/create", &query).await?.into_body();
+        let login = ("x-registry-auth", docker_login::pull_header(&image).unwrap_or_default());
+        let body =
+            client.post_with_secret("/images/create", &query, login, no_body()).await?.into_body();
         let bar = start_bar(None, "{spinner} {wide_msg}", self.quiet);
         let result = self.report(Lines::of(body, LINE_BYTES_MAX), &bar).await;
         bar.finish_and_clear();

@@ -17,6 +17,7 @@ use crate::{
     api::{Client, Query},
     command::{
         output::{print, warn},
+        registry::RegistryAuth,
         values::{
             document::{config, secret},
             environment, environment_file, host, labels,
@@ -39,6 +40,8 @@ pub struct Create {
     /// Service name (default: generated)
     #[arg(long)]
     name: Option<String>,
+    #[command(flatten)]
+    auth: RegistryAuth,
     /// Service mode
     #[arg(long, value_enum, default_value_t = Mode::Replicated)]
     mode: Mode,
@@ -139,7 +142,8 @@ struct Lists {
 
 impl Create {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let (wait, spec) = (self.wait, self.into_spec()?);
+        let (wait, auth, spec) = (self.wait, self.auth, self.into_spec()?);
+        auth.store(client, &[&spec.task_template.container_spec.image]).await?;
         let created: ServiceCreated = client.post("/services/create", &Query::new(), &spec).await?;
         warn(&created.warnings);
         print(&format!("{}\n", created.id))?;

@@ -14,6 +14,7 @@ use crate::{
     command::{
         network::NetworkIds,
         output::print,
+        registry::RegistryAuth,
         values::{
             document::{config, secret},
             environment, host, labels,
@@ -42,6 +43,8 @@ pub struct Update {
     /// Roll back to the previous specification
     #[arg(long)]
     rollback: bool,
+    #[command(flatten)]
+    auth: RegistryAuth,
     #[command(flatten, next_help_heading = "Add")]
     added: Added,
     #[command(flatten, next_help_heading = "Remove")]
@@ -179,6 +182,7 @@ impl Update {
             self.apply(&mut service.spec, &NetworkIds::fetch(client).await?)?;
             Query::new()
         };
+        self.auth.store(client, &[&service.spec.task_template.container_spec.image]).await?;
         submit(client, &service, query).await?;
         print(&format!("{}\n", self.service))?;
         self.wait.until_converged(client, &service.id).await
