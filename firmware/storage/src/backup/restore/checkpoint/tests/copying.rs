@@ -84,7 +84,7 @@ fn the_seal_is_exact_after_concurrent_changes_and_interruptions() {
     };
     for seed in 0..30 {
         let mut random = Random(seed);
-        roots.iter().try_for_each(crate::tree::remove).unwrap();
+        roots.iter().try_for_each(|root| crate::tree::remove(root)).unwrap();
         change(&mut random, 600);
         store.begin().unwrap();
         thread::sleep(CLOCK_TICK);
