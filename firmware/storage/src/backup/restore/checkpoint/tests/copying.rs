@@ -209,14 +209,11 @@ fn seal_changes(disk: &str, files: u64, blocks: u64) {
     println!("{files} files: {:?}, {memory}", started.elapsed());
 }
 
+/// With `CHECKPOINT_MEGABYTES=1000`, this is the benchmark of the seal.
 #[test]
 fn only_differing_blocks_are_written() {
-    seal_changes("32M", 4, 250);
-}
-
-#[test]
-#[ignore = "a benchmark that writes 4 GB"]
-fn seal_one_gigabyte() {
-    seal_changes("3G", 25_000, 10);
-    seal_changes("3G", 1, 250_000);
+    let size: u64 = std::env::var("CHECKPOINT_MEGABYTES").map_or(4, |text| text.parse().unwrap());
+    let disk = format!("{}M", 32 + 3 * size);
+    seal_changes(&disk, 25 * size, 10);
+    seal_changes(&disk, 1, 250 * size);
 }
