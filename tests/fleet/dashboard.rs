@@ -52,6 +52,11 @@ mod extended {
     }
 
     #[test]
+    fn a_stack_is_updated_and_rolled_back_with_its_data_on_the_dashboard() {
+        browse(&load_busybox(Lab::up(1)), "stack_updates.py", &[]);
+    }
+
+    #[test]
     fn a_stack_is_protected_and_backed_up_off_site_on_the_dashboard() {
         let disk = tempfile::tempdir().unwrap();
         let site = Site::new(2, disk.path());

@@ -1,6 +1,10 @@
 //! Updates of a stack that restore its images and data if they fail.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
+
+use crate::stack::{DeployRequest, ImageUpdate};
 
 /// How a new version is tried.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,4 +75,79 @@ pub struct Checkpoint {
     pub volumes: Vec<String>,
     /// Warnings for the user, in the plan of a rollback.
     pub warnings: Vec<String>,
+}
+
+/// The body of `POST /bramble/stacks/{name}/trial` and `/trial-plan`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct UpdateRequest {
+    /// The services that get the current image of their tag; empty for all.
+    pub services: Vec<String>,
+    /// The services that move to another tag.
+    pub tags: BTreeMap<String, String>,
+    /// A new definition, instead of `services` and `tags`.
+    pub deployment: Option<DeployRequest>,
+    /// The images of the plan that the user has seen. Any others are refused.
+    pub confirmed: Option<Vec<ImageChange>>,
+    /// Whether a path may start empty or get other data.
+    pub allow_mount_changes: bool,
+    /// How the new version is tried.
+    pub options: TrialOptions,
+}
+
+/// The response to an [`UpdateRequest`].
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct UpdatePlan {
+    /// The images that change, ordered by service.
+    pub images: Vec<ImageChange>,
+    /// The trial; `None` if there is nothing to update.
+    pub trial: Option<TrialPlan>,
+    /// The paths that may start empty or get other data.
+    pub mount_changes: Vec<String>,
+    /// Warnings for the user, beside those of the trial.
+    pub warnings: Vec<String>,
+    /// The ID of the operation, once it has started.
+    pub operation: Option<String>,
+}
+
+/// The images of a service before and after an update, with their digests.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ImageChange {
+    /// The service's name.
+    pub service: String,
+    /// Empty for a new service.
+    pub old: String,
+    /// The image to install.
+    pub new: String,
+}
+
+/// An entry of `GET /bramble/stack-updates`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct AvailableUpdate {
+    /// The service's stack.
+    pub stack: String,
+    /// The state of the running tag.
+    #[serde(flatten)]
+    pub image: ImageUpdate,
+    /// The newest tag of the same shape and major version.
+    pub newer_tag: Option<String>,
+    /// The newest tag of the same shape with a higher major version.
+    pub major_tag: Option<String>,
+    /// What an unattended update does about it, and which checks have failed.
+    pub notes: Vec<String>,
+}
+
+/// When a stack is updated unattended.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct AutoUpdate {
+    /// The daily period in which an update may start, such as `02:00-05:00`.
+    pub window: String,
+    /// Its time zone; empty for UTC.
+    pub time_zone: String,
+    /// How long an image must have been available; three days by default.
+    pub delay_seconds: Option<u32>,
 }

@@ -1,5 +1,7 @@
 //! `/bramble/stacks`: applications from Compose files.
 
+mod trials;
+
 use std::sync::Arc;
 
 use axum::{
@@ -39,7 +41,8 @@ use crate::{
 const BYTES: usize = 8 * 1_024 * 1_024;
 
 pub(crate) fn routes() -> Routes {
-    Routes::on(Target::Local)
+    trials::routes()
+        .and_on(Target::Local)
         .read("/bramble/stacks/{name}/check", post(submit::<true>))
         .change("/bramble/stacks/{name}/apply", post(submit::<false>))
         .change("/bramble/stacks/{name}", post(deploy).delete(remove))

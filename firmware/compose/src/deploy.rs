@@ -24,7 +24,7 @@ pub use self::{
     content::{ContentImage, FileData, FileEntry, FileTree},
     preparation::prepare,
     sources::{load_stack, relative},
-    submission::{check, commit, needed_builds},
+    submission::{adopt, check, commit, deploy_request, is_same_tag, needed_builds},
 };
 use crate::{
     ComposeError,

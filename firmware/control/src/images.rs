@@ -20,6 +20,7 @@ pub mod usage;
 mod declared_volumes;
 mod fetch;
 
+pub(crate) use self::declared_volumes::stored_config;
 pub use self::{
     declared_volumes::declared_volumes,
     fetch::{bring, for_build},

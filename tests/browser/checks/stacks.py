@@ -180,7 +180,9 @@ def update_image(ui: Dashboard) -> None:
     expect(ui.dialog).not_to_contain_text("stacks-app")
     ui.open(f"#/stacks/{NAME}/updates")
     click(ui, "Update")
+    ui.dialog.get_by_label("Seconds").fill("1")
     ui.confirm("Update")
+    shows(ui, f"Update of {NAME} finished")
     shows(ui, "revision 6")
     assert [it["State"] for it in ui.api("GET", f"{API}/updates")] == ["current"]
 

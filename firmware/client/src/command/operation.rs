@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    io::{self, IsTerminal},
     time::{Duration, Instant},
 };
 
@@ -19,6 +20,7 @@ use tokio::time::sleep;
 use super::{
     human::{ago, short_id},
     output::{ListFormat, Table},
+    question::typed,
 };
 use crate::api::{Client, Query, Refused, is_not_found, json_body};
 
@@ -31,7 +33,7 @@ const APPEAR_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a response may take once its operation has ended.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Follow or cancel restores and rollbacks.
+/// Follow or cancel updates, restores and rollbacks.
 #[derive(Debug, Subcommand)]
 pub enum Operation {
     /// List running and recent operations, newest first
@@ -44,6 +46,11 @@ pub enum Operation {
     Wait {
         /// Operation ID (default: all running operations)
         id: Option<String>,
+    },
+    /// Keep the new version of an update, whatever its checks show
+    Accept {
+        /// Operation ID
+        id: String,
     },
     /// Stop an operation and undo it
     Cancel {
@@ -83,6 +90,10 @@ impl Operation {
                     result = result.and(follow(client, &running.id).await);
                 }
                 result
+            }
+            Self::Accept { id } => {
+                client.trigger(&format!("{ROUTE}/{}/accept", escape(&id)), &Query::new()).await?;
+                follow(client, &id).await
             }
             Self::Cancel { id, force } => {
                 let path = format!("{ROUTE}/{}/cancel", escape(&id));
@@ -135,9 +146,6 @@ impl<'a> Follower<'a> {
             response = request => response,
             () = polling => Err(anyhow!("the node did not respond")),
         };
-        let is_refusal = |error: &anyhow::Error| {
-            error.downcast_ref::<Refused>().is_some_and(|refused| refused.status.as_u16() <= 501)
-        };
         match response {
             Err(error) if !is_refusal(&error) => match self.wait().await {
                 Err(_) if !self.exists => Err(error),
@@ -159,6 +167,50 @@ impl<'a> Follower<'a> {
         succeeded(self.wait().await?)
     }
 
+    /// Awaits a request that responds once its operation has started. The result is `None` if the
+    /// response was lost, but the operation exists.
+    pub(super) async fn launch<T>(
+        &mut self,
+        request: impl Future<Output = Result<T>>,
+    ) -> Result<Option<T>> {
+        let error = match request.await {
+            Err(error) if !is_refusal(&error) => error,
+            response => return response.map(Some),
+        };
+        let lost = Instant::now();
+        while self.poll().await.is_err() {
+            if lost.elapsed() > APPEAR_TIMEOUT {
+                bail!("{error:#}; see whether it has started with `bramble operation ls`");
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(None)
+    }
+
+    /// Has the user decide about an update. Without a terminal, fails and names the commands.
+    async fn ask(&self, question: &str) -> Result<()> {
+        if !io::stdin().is_terminal() {
+            bail!(
+                "the update needs a decision: {question}\nKeep the new version:                  bramble operation accept {0:.12}\nRestore the previous images and data:  bramble operation cancel {0:.12}",
+                self.id
+            );
+        }
+        eprintln!("The update needs a decision: {question}");
+        let prompt = "Type `accept` to keep the new version, `rollback` to restore the previous images and data, or nothing to wait:";
+        let action = loop {
+            match typed(prompt, "`bramble operation`")?.as_str() {
+                "accept" => break "accept",
+                "rollback" => break "cancel",
+                "" => return Ok(()),
+                _ => {}
+            }
+        };
+        self.client
+            .trigger(&format!("{ROUTE}/{}/{action}", escape(&self.id)), &Query::new())
+            .await
+            .map(drop)
+    }
+
     async fn poll(&mut self) -> Result<OperationStatus> {
         let path = format!("{ROUTE}/{}", escape(&self.id));
         let status: OperationStatus = self.client.get(&path, &Query::new()).await?;
@@ -173,11 +225,18 @@ impl<'a> Follower<'a> {
     }
 
     async fn wait(&mut self) -> Result<OperationStatus> {
-        let mut reached = Instant::now();
+        let (mut reached, mut asked) = (Instant::now(), None);
         loop {
             match self.poll().await {
                 Ok(status) if status.state != OperationState::Running => return Ok(status),
-                Ok(_) => reached = Instant::now(),
+                Ok(status) => {
+                    if let Some(question) =
+                        status.question.as_ref().filter(|_| status.question != asked)
+                    {
+                        self.ask(question).await?;
+                    }
+                    (reached, asked) = (Instant::now(), status.question);
+                }
                 Err(error)
                     if !self.exists
                         && (is_not_found(&error) || reached.elapsed() > APPEAR_TIMEOUT) =>
@@ -197,6 +256,10 @@ impl<'a> Follower<'a> {
     }
 }
 
+fn is_refusal(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<Refused>().is_some_and(|refused| refused.status.as_u16() <= 501)
+}
+
 fn succeeded(status: OperationStatus) -> Result<()> {
     status.error.map_or(Ok(()), |error| Err(anyhow!(error)))
 }
@@ -212,8 +275,13 @@ fn list(all: Vec<OperationStatus>, format: &ListFormat) -> Result<()> {
     ]);
     for status in all {
         let subjects = if status.stacks.is_empty() { &status.volumes } else { &status.stacks };
-        let details: Vec<_> =
-            status.activity.iter().chain(&status.error).map(String::as_str).collect();
+        let question = status.question.as_ref().map(|text| format!("accept or cancel it: {text}"));
+        let details: Vec<_> = question
+            .iter()
+            .chain(&status.activity)
+            .chain(&status.error)
+            .map(String::as_str)
+            .collect();
         table.row([
             ("ID", if format.no_trunc { &status.id } else { short_id(&status.id) }.to_owned()),
             ("Subject", subjects.join(", ")),
@@ -222,6 +290,7 @@ fn list(all: Vec<OperationStatus>, format: &ListFormat) -> Result<()> {
             ("CreatedAt", status.created_at),
             ("State", format!("{:?}", status.state).to_lowercase()),
             ("Kind", status.kind),
+            ("Question", status.question.unwrap_or_default()),
             ("Phase", status.phase),
             ("Error", status.error.unwrap_or_default()),
         ]);

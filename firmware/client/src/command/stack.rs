@@ -10,6 +10,8 @@ mod remote;
 mod restore;
 mod sources;
 mod stored;
+mod update;
+mod updates;
 mod waiting;
 mod watch;
 
@@ -17,7 +19,7 @@ use anyhow::{Context, Result, bail};
 use bramble_api_types::stack::ResolveImage;
 use bramble_compose::{
     deploy::{Cluster, Preview, check, commit, existing, needed_builds, prepare, preview},
-    stack::{STACK_LABEL, Stack as Objects, Step, plan, removal},
+    stack::{ImageBuild, STACK_LABEL, Stack as Objects, Step, plan, removal},
 };
 use clap::{Args, Subcommand};
 
@@ -57,6 +59,11 @@ pub enum Stack {
         #[command(flatten)]
         format: PlanFormat,
     },
+    /// Install newer images or Compose files, and restore the images and data if they fail
+    Update(Box<update::Update>),
+    /// Commands around `update`.
+    #[command(flatten)]
+    Updates(updates::Updates),
     /// Print the merged and interpolated Compose configuration
     Config(Sources),
     /// List stacks
@@ -158,6 +165,10 @@ impl Stack {
                 let is_unchanged = is_unchanged.await.map_err(|error| Ending::failed(2, error))?;
                 if is_unchanged { Ok(()) } else { Err(Ending::silent(1).into()) }
             }
+            Self::Update(update) => update.run(client).await,
+            Self::Updates(command) => {
+                command.run(client).await.map_err(updates::explain_missing_route)
+            }
             Self::Config(sources) => {
                 let model = sources.load(&Disk::default())?;
                 warn(&model.warnings);
@@ -223,15 +234,7 @@ impl Deploy {
         is_again: bool,
     ) -> Result<Deployment> {
         let builds = needed_builds(client, &mut wanted, self.build).await;
-        if !builds.is_empty() {
-            // A build moves a tag and takes minutes, so other errors are found first.
-            builds.iter().try_for_each(build::check)?;
-            let (prepared, _) = prepare(client, wanted.clone(), disk).await?;
-            check(client, &prepared, self.prune, &builds).await?;
-            for image in &builds {
-                build::build(client, image, self.wait.quiet).await?;
-            }
-        }
+        build_images(client, (&wanted, disk), &builds, self.prune, self.wait.quiet).await?;
         let (ref wanted, images) = prepare(client, wanted, disk).await?;
         warn(&wanted.warnings);
         let existing = existing(client, &wanted.name).await?;
@@ -274,6 +277,25 @@ impl Deploy {
             is_quiet: self.wait.quiet,
         })
     }
+}
+
+/// A build moves a tag and takes minutes, so the deployment's other errors are found first.
+async fn build_images(
+    client: &Client,
+    (wanted, disk): (&Objects, &Disk),
+    builds: &[ImageBuild],
+    prune: bool,
+    is_quiet: bool,
+) -> Result<()> {
+    if !builds.is_empty() {
+        builds.iter().try_for_each(build::check)?;
+        let (prepared, _) = prepare(client, wanted.clone(), disk).await?;
+        check(client, &prepared, prune, builds).await?;
+    }
+    for image in builds {
+        build::build(client, image, is_quiet).await?;
+    }
+    Ok(())
 }
 
 /// Prints what a deployment would change.

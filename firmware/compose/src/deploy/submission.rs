@@ -9,6 +9,12 @@ use bramble_cluster::{ImageName, NETWORK_OF_LABEL};
 use super::Cluster;
 use crate::stack::{ImageBuild, Stack, Step};
 
+/// Whether two image names have the same repository and tag, however they are written.
+pub fn is_same_tag(one: &str, other: &str) -> bool {
+    let full = |name: &str| name.parse().ok().map(|name: ImageName| name.full());
+    full(one) == full(other)
+}
+
 /// The images that a deployment must build. `is_forced` includes those that can be found.
 /// The services that use them are marked, so that they do not keep their running images.
 pub async fn needed_builds(
@@ -23,10 +29,9 @@ pub async fn needed_builds(
             needed.push(build.clone());
         }
     }
-    let full = |name: &String| name.parse().ok().map(|name: ImageName| name.full());
-    let tags = Vec::from_iter(needed.iter().flat_map(|build| &build.tags).map(full));
     for service in &stack.services {
-        if tags.contains(&full(&service.task_template.container_spec.image)) {
+        let image = &service.task_template.container_spec.image;
+        if needed.iter().flat_map(|build| &build.tags).any(|tag| is_same_tag(tag, image)) {
             stack.pull_policies.insert(service.name.clone(), PullPolicy::Build);
         }
     }
@@ -40,8 +45,7 @@ pub async fn check<C: Cluster>(
     prune: bool,
     builds: &[ImageBuild],
 ) -> Result<Accepted, C::Error> {
-    let unbuilt = builds.iter().flat_map(|build| &build.tags).cloned().collect();
-    let request = DeployRequest { spec: spec(stack), prune, unbuilt, ..DeployRequest::default() };
+    let request = deploy_request(stack, prune, builds);
     let mut accepted = cluster.submit(&stack.name, &request, true).await?.unwrap_or_else(|| {
         Accepted { outdated_node: Some("the leader".to_owned()), ..Accepted::default() }
     });
@@ -72,25 +76,35 @@ pub async fn commit<C: Cluster>(
     prune: bool,
     rollback: bool,
 ) -> Result<Accepted, C::Error> {
-    // Adopting a directory only names it on its node, which is outside the log.
-    let (adoptions, others): (Vec<_>, Vec<_>) =
-        steps.iter().partition(|step| matches!(step, Step::CreateVolume { .. }));
-    for step in adoptions {
-        cluster.apply(step).await?;
-    }
-    let request = DeployRequest { spec: spec(stack), prune, rollback, ..DeployRequest::default() };
+    adopt(cluster, steps).await?;
+    let request = DeployRequest { rollback, ..deploy_request(stack, prune, &[]) };
     if checked.outdated_node.is_none()
         && let Some(accepted) = cluster.submit(&stack.name, &request, false).await?
     {
         return Ok(accepted);
     }
-    for step in others {
-        cluster.apply(step).await?;
+    for step in steps {
+        if !matches!(step, Step::CreateVolume { .. }) {
+            cluster.apply(step).await?;
+        }
     }
     Ok(checked.clone())
 }
 
-fn spec(stack: &Stack) -> StackSpec {
+/// Applies the steps that adopt a directory. That only names it on its node, outside the log.
+pub async fn adopt<C: Cluster>(cluster: &C, steps: &[Step]) -> Result<(), C::Error> {
+    for step in steps {
+        if matches!(step, Step::CreateVolume { .. }) {
+            cluster.apply(step).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The request for a prepared stack whose `builds` have not run yet.
+pub fn deploy_request(stack: &Stack, prune: bool, builds: &[ImageBuild]) -> DeployRequest {
     let Stack { networks, secrets, configs, services, sources, tree, .. } = stack.clone();
-    StackSpec { networks, secrets, configs, services, sources, tree }
+    let spec = StackSpec { networks, secrets, configs, services, sources, tree };
+    let unbuilt = builds.iter().flat_map(|build| &build.tags).cloned().collect();
+    DeployRequest { spec, prune, unbuilt, ..DeployRequest::default() }
 }

@@ -33,7 +33,8 @@ pub async fn declared_volumes(
     Some(stored_config(control, known?).await?.volumes)
 }
 
-async fn stored_config(control: &Control, image: &Image) -> Option<ImageConfig> {
+/// The configuration of an image that some node holds.
+pub(crate) async fn stored_config(control: &Control, image: &Image) -> Option<ImageConfig> {
     if let Ok(config) = control.images.config(image.digest).await {
         return Some(config);
     }

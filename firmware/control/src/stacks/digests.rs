@@ -1,7 +1,10 @@
 //! Chooses the services whose tags a deployment does not look up. Runs on the leader.
 
-use bramble_api_types::stack::{Layout, LayoutRequest, PullPolicy, ResolveImage, Revision};
+use bramble_api_types::stack::{
+    Layout, LayoutRequest, Outcome, PullPolicy, ResolveImage, Revision,
+};
 use bramble_cluster::{Digest, ImageName, Service};
+use bramble_compose::deploy::is_same_tag;
 use bramble_images::Credentials;
 
 use super::stored;
@@ -18,7 +21,6 @@ pub(super) async fn pin(
     let (state, mut layout) = (control.cluster.state(), Layout::default());
     let (mode, history) =
         (request.resolve_image, stored::history(control, stack).unwrap_or_default());
-    let full = |name: &str| name.parse().ok().map(|name: ImageName| name.full());
     for service in &mut request.services {
         let (name, image) = (&service.name, &mut service.task_template.container_spec.image);
         let policy = request.pull_policies.get(name).copied().unwrap_or_default();
@@ -27,7 +29,7 @@ pub(super) async fn pin(
         }
         let deployed = state
             .service_by_name(name)
-            .filter(|it| full(&it.spec.task.container.image.name) == full(image));
+            .filter(|it| is_same_tag(&it.spec.task.container.image.name, image));
         let mut digest = choose(control, image, deployed, (mode, policy))
             .await
             .map_err(|reason| (name.clone(), reason))?;
@@ -92,6 +94,16 @@ async fn choose(
         ));
     }
     Ok(digest)
+}
+
+/// Whether a digest was rolled back, or came with a revision that failed.
+pub(super) fn was_rejected(history: &[Revision], service: &str, digest: &str) -> bool {
+    let has =
+        |revision: &Revision| revision.images.get(service).is_some_and(|it| it.ends_with(digest));
+    rolled_back(history, service).any(|it| it == digest)
+        || history
+            .windows(2)
+            .any(|pair| pair[1].outcome == Outcome::Failed && has(&pair[1]) && !has(&pair[0]))
 }
 
 /// The digests of a service that a rollback has replaced.

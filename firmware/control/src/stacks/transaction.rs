@@ -7,10 +7,11 @@ use bramble_api_types::{
     stack::{Accepted, Base, DeployRequest, StackSpec},
 };
 use bramble_cluster::{
-    ClusterState, Command, Content, DocumentId, DocumentKind, Feature, ImageName, Kind, Labels,
-    NetworkId, STACK_LABEL, ServiceId, ServiceSpec, StackDeployment, limits,
+    ClusterState, Command, Content, DocumentId, DocumentKind, Feature, Kind, Labels, NetworkId,
+    OperationId, STACK_LABEL, ServiceId, ServiceSpec, StackDeployment, limits,
     operation::OperationCommand,
 };
+use bramble_compose::deploy::is_same_tag;
 use bramble_images::Credentials;
 use bramble_planner::{health::is_failed_job, revision::closing_command};
 use futures_util::future::join_all;
@@ -56,9 +57,11 @@ pub(super) struct Transaction<'a> {
     state: Arc<ClusterState>,
     pub(super) deployment: StackDeployment,
     pub(super) accepted: Accepted,
-    is_unchanged: bool,
+    pub(super) is_unchanged: bool,
     /// Whether it is rolled back if it fails to converge.
     rollback: bool,
+    /// The ID that the client chose for the operation that watches it.
+    operation: Option<OperationId>,
     /// In a restore, the volumes that arrive with the deployment.
     restored: Option<BTreeSet<String>>,
 }
@@ -105,6 +108,31 @@ impl<'a> Transaction<'a> {
         Ok((deployment, accepted.warnings))
     }
 
+    /// Wraps a deployment that only changes existing services.
+    pub(super) fn of_services(
+        control: &'a Control,
+        state: Arc<ClusterState>,
+        deployment: StackDeployment,
+        warnings: Vec<String>,
+    ) -> Self {
+        let mut this = Self::new(control, state, &deployment.name);
+        this.accepted.warnings = warnings;
+        Self { is_unchanged: deployment.services.is_empty(), deployment, ..this }
+    }
+
+    /// Has the operation `id` roll it back if it fails to converge.
+    pub(super) fn watched_as(self, id: OperationId) -> Self {
+        Self { rollback: true, operation: Some(id), ..self }
+    }
+
+    /// Starts the proxy if a service has a route.
+    pub(super) async fn enable_ingress(&self) -> Result<(), ControlError> {
+        if self.deployment.services.iter().any(|(_, spec)| spec.has_route_labels()) {
+            crate::ingress::enable(self.control).await?;
+        }
+        Ok(())
+    }
+
     fn new(control: &'a Control, state: Arc<ClusterState>, name: &str) -> Self {
         let outdated_node =
             state.node_without(Feature::Stacks).map(|it| it.description.hostname.clone());
@@ -121,6 +149,7 @@ impl<'a> Transaction<'a> {
             accepted,
             is_unchanged: false,
             rollback: false,
+            operation: None,
             restored: None,
         }
     }
@@ -182,17 +211,16 @@ impl<'a> Transaction<'a> {
     pub(super) async fn commit(self) -> Result<Accepted, ControlError> {
         self.state.require(Feature::Stacks)?;
         self.rerun_failed_jobs().await?;
+        self.enable_ingress().await?;
+        let id = self.operation.unwrap_or(OperationId::from_random(random_id()?));
         let Self { control, state, deployment, mut accepted, is_unchanged, rollback, .. } = self;
-        if deployment.services.iter().any(|(_, spec)| spec.has_route_labels()) {
-            crate::ingress::enable(control).await?;
-        }
         let (name, retired) = (deployment.name.clone(), deployment.retired_networks.clone());
         let is_watched =
             (rollback || deployment.restores.is_some()) && state.supports(Feature::Rollbacks);
         if is_watched || !is_unchanged {
             let closing = closing_command(&state, &name, (control.cluster.now)());
             let command = if is_watched {
-                let operation = watched::operation(&state, deployment, closing.is_some())?;
+                let operation = watched::operation(&state, id, deployment, closing.is_some())?;
                 accepted.operation = Some(operation.batch.to_string());
                 Command::Operation(OperationCommand::Start(vec![operation]))
             } else {
@@ -341,8 +369,7 @@ impl<'a> Transaction<'a> {
                 network.target
             )));
         }
-        let full = |name: &str| name.parse().ok().map(|name: ImageName| name.full());
-        if !unbuilt.iter().any(|name| full(name) == full(&spec.task.container.image.name)) {
+        if !unbuilt.iter().any(|name| is_same_tag(name, &spec.task.container.image.name)) {
             warnings.extend(resolve::pin(self.control, &mut spec, previous).await?);
         }
         match &self.restored {

@@ -1,12 +1,16 @@
 //! Finds and installs newer images for the tags that a stack uses. Runs on the leader.
 
+pub mod available;
+mod images;
+mod mounts;
+mod retag;
+pub mod trial;
+pub mod unattended;
+
 use std::sync::Arc;
 
-use bramble_api_types::{
-    container::write_image,
-    stack::{ImageState, ImageUpdate},
-};
-use bramble_cluster::{ClusterState, Command, Digest, Service, ServiceId, StackDeployment};
+use bramble_api_types::stack::{ImageState, ImageUpdate};
+use bramble_cluster::{ClusterState, Command, Digest, Service, StackDeployment};
 use bramble_compose::stack::IMAGE_LABEL;
 use futures_util::future::join_all;
 
@@ -75,24 +79,13 @@ fn as_revision(
     targets: &[(&Service, Digest)],
 ) -> Option<StackDeployment> {
     let stack = state.stacks().get(name).filter(|_| !targets.is_empty())?;
-    let mut content = stored::decode(stack.revisions.last()?).ok()?;
-    let mut services: Vec<(ServiceId, _)> = Vec::new();
-    for (service, digest) in targets {
+    let content = stored::decode(stack.revisions.last()?).ok()?;
+    let services = targets.iter().map(|(service, digest)| {
         let mut spec = service.spec.clone();
         Arc::make_mut(&mut spec.task).container.image.digest = Some(*digest);
-        if let Some(stored) = content.services.iter_mut().find(|it| it.name == spec.name) {
-            stored.task_template.container_spec.image = write_image(&spec.task.container.image);
-        }
-        services.push((service.id, spec));
-    }
-    Some(StackDeployment {
-        name: name.to_owned(),
-        planned_at: state.version(),
-        services,
-        retired_networks: stack.retired_networks.clone(),
-        content: serde_json::to_vec(&content).ok()?.into(),
-        ..StackDeployment::default()
-    })
+        (service.id, spec)
+    });
+    Some(images::deployment(state, name, Some(content), services.collect()))
 }
 
 fn services_of(state: &ClusterState, name: &str) -> Result<Vec<Arc<Service>>, ControlError> {

@@ -6,12 +6,13 @@ use bramble_cluster::{
     operation::{Operation, Phase, Rollback, Work},
 };
 
-use crate::{ControlError, backups::stack::definition, random::random};
+use crate::{ControlError, backups::stack::definition};
 
 /// The operation for a requested rollback, or for a deployment that is undone if it fails.
 /// `is_failing` says that the stack's present state is not worth returning to.
 pub(super) fn operation(
     state: &ClusterState,
+    id: OperationId,
     deployment: StackDeployment,
     is_failing: bool,
 ) -> Result<Operation, ControlError> {
@@ -36,7 +37,6 @@ pub(super) fn operation(
             work.objects = objects.into();
         }
     }
-    let id = OperationId::from_random(u128::from_le_bytes(random()?));
     Ok(Operation {
         id,
         batch: id,

@@ -4,6 +4,7 @@ import { html, loadStyles } from '../ui.js';
 import { StackPage } from './stacks/detail.js';
 import { EditStack, NewStack } from './stacks/editor.js';
 import { StackList } from './stacks/list.js';
+import { AllUpdates } from './stacks/updates.js';
 
 await loadStyles('/pages/stacks.css');
 
@@ -12,6 +13,7 @@ await loadStyles('/pages/stacks.css');
  * @returns {import('../lib/types.js').View}
  */
 export default function Stacks({ path: [name, tab = 'overview'], query }) {
+  if (!name && query.has('updates')) return html`<${AllUpdates} />`;
   if (!name) return query.has('new') ? html`<${NewStack} />` : html`<${StackList} />`;
   if (tab !== 'edit') return html`<${StackPage} name=${name} tab=${tab} />`;
   const revision = Number(query.get('revision'));

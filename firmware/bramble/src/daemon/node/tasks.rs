@@ -70,6 +70,13 @@ pub(super) fn start_controllers(
         bramble_control::operations::driver::run(Arc::clone(control), warner("operations"))
             .err_into(),
     );
+    tasks.spawn(
+        bramble_control::stacks::updates::unattended::run(
+            Arc::clone(control),
+            warner("stack updates"),
+        )
+        .err_into(),
+    );
     tasks.spawn(backups::offsite::run(Arc::clone(control), warner("offsite")).err_into());
     tasks.spawn(bramble_ingress::acme::run(Arc::clone(control), warner("certificates")).err_into());
     tasks.spawn(bramble_ingress::deployer::run(Arc::clone(control), warner("ingress")).err_into());

@@ -8,7 +8,7 @@ use std::{
     time::SystemTime,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use bramble_api_types::stack::ResolveImage;
 use bramble_compose::{
     Environment, Files, Model, Request, default_files, deploy::load_stack, find_files, load,
@@ -47,6 +47,13 @@ impl Sources {
         stack.resolve_image = resolve_image;
         warn(&std::mem::take(&mut stack.warnings));
         Ok(stack)
+    }
+
+    /// Whether `-c` was given, for a command that reads no files otherwise.
+    pub(super) fn names_files(&self) -> Result<bool> {
+        let has_options = !self.profiles.is_empty() || !self.env_files.is_empty();
+        ensure!(!has_options || !self.files.is_empty(), "--profile and --env-file require -c");
+        Ok(!self.files.is_empty())
     }
 
     /// Loads and merges the files.

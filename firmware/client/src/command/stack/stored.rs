@@ -11,7 +11,10 @@ use bramble_api_types::{
 use clap::Subcommand;
 use hyper::Method;
 
-use super::waiting::{Deployment, path};
+use super::{
+    updates,
+    waiting::{Deployment, path},
+};
 use crate::{
     api::{Client, Query, no_body},
     command::{
@@ -33,13 +36,19 @@ pub enum Stored {
         #[command(flatten)]
         format: ListFormat,
     },
-    /// Restore an earlier revision with its images, secrets and configs; volumes are not restored
+    /// Restore an earlier revision with its images, secrets and configs; volumes only with --with-data
     Rollback {
         /// Stack name
         #[arg(value_name = "STACK")]
         name: String,
         /// Revision number (default: the newest earlier revision that did not fail)
         revision: Option<u64>,
+        /// Return to the checkpoint of the last update, with its data; the newer files are kept
+        #[arg(long, conflicts_with = "revision")]
+        with_data: bool,
+        /// Do not prompt for confirmation
+        #[arg(short, long, requires = "with_data")]
+        yes: bool,
         #[command(flatten)]
         wait: WaitOptions,
     },
@@ -65,7 +74,10 @@ impl Stored {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         match self {
             Self::History { name, format } => history(client, &name, &format).await,
-            Self::Rollback { name, revision, wait } => {
+            Self::Rollback { name, with_data: true, yes, wait, .. } => {
+                updates::roll_back(client, &name, yes, wait).await
+            }
+            Self::Rollback { name, revision, wait, .. } => {
                 let query =
                     Query::new().with_optional("revision", revision.map(|it| it.to_string()));
                 let accepted: Accepted =

@@ -52,6 +52,7 @@ export function StackPage({ name, tab }) {
     setRollback({ revision, plan, apply });
   };
   const services = servicesOf(name);
+  const epoch = `${stack.revision} ${operations?.some(({ State }) => State === 'running') ?? false}`;
   const current = Object.hasOwn(TABS, tab) ? tab : 'overview';
   const tabs = Object.entries(TABS).map(([id, label]) => ({ id, label, href: href('stacks', name, id) }));
   const remove = { label: 'Remove stack', icon: 'trash-2', danger: true, onSelect: () => removeStack(name) };
@@ -71,7 +72,7 @@ export function StackPage({ name, tab }) {
     ${current === 'logs' && html`<${ServiceLogs} services=${services} name=${name} />`}
     ${current === 'history' && html`<${History} name=${name} onRollBack=${planRollback} />`}
     ${current === 'backups' && html`<${StackBackups} name=${name} />`}
-    ${current === 'updates' && html`<${Updates} name=${name} />`}
+    ${current === 'updates' && html`<${Updates} name=${name} epoch=${epoch} />`}
     ${rollback && html`<${PlanDialog} title=${`Roll back to revision ${rollback.revision}`} submit="Roll back"
       plan=${rollback.plan} onApply=${rollback.apply} onClose=${() => setRollback(null)}>
       <p>This restores the revision's files, images, secrets and configs. It does not restore data in volumes.</p>

@@ -42,6 +42,7 @@ export function StackList() {
   return html`
     <${PageHeader} title="Stacks" subtitle="Applications deployed from Compose files">
       <${SearchField} label="Search stacks" value=${search} onInput=${setSearch} />
+      <${Button} icon="refresh-cw" href="#/stacks?updates=1">Updates<//>
       <${Button} changes kind="primary" icon="plus" href="#/stacks?new=1">New stack<//>
     <//>
     <${Card} flush>

@@ -1,14 +1,15 @@
-// Restores and rollbacks. The cluster stores their progress and outcome, so both survive a reload.
+// Updates, restores and rollbacks. The cluster stores their progress and outcome, so both survive a reload.
 
 import { get, post, url } from '../../lib/api.js';
 import { capitalize, errorText, sentence } from '../../lib/format.js';
 import { now } from '../../lib/live.js';
-import { Ago, Button, html, Notice, signal, useEffect, useResource } from '../../ui.js';
+import { Ago, Button, confirm, html, Notice, signal, useEffect, useResource } from '../../ui.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
  * @typedef {{ID: string, Kind: string, Stacks: string[], Volumes: string[], CreatedAt: string, Phase: string,
- *   State: 'running' | 'succeeded' | 'failed', Activity: string[], Progress: string[], Error: ?string}} Operation
+ *   State: 'running' | 'succeeded' | 'failed', Activity: string[], Progress: string[], Error: ?string,
+ *   Question: ?string}} Operation
  */
 
 const POLL_INTERVAL = 2000;
@@ -59,18 +60,35 @@ export function useOperations(isWanted, onEnd) {
   });
 }
 
+/** @type {(operation: Operation) => View} */
+function updateActions({ ID, Phase }) {
+  /** @type {(route: string) => Promise<void>} */
+  const send = (route) => post(url`/bramble/operations/${ID}/${route}`).then(operationStarted);
+  /** @type {(action: string, route: string, message: string) => View} */
+  const button = (action, route, message) => html`<${Button} changes small
+    onClick=${() => confirm({ title: `${action} the update?`, message, action, run: () => send(route) })}>${action}<//>`;
+  if (['staging', 'stopping', 'loading'].includes(Phase)) {
+    return html`<${Button} changes small onClick=${() => send('cancel')}>Cancel update<//>`;
+  }
+  return Phase === 'trying' && [
+    button('Accept', 'accept', 'The new version stays and serves clients, whatever its checks show.'),
+    button('Roll back', 'cancel', 'The stack returns to its previous images, and to the data of the checkpoint.'),
+  ];
+}
+
 /** @type {(props: {operation: Operation}) => View} */
 function OperationNotice({ operation }) {
-  const { ID, Kind, State, Phase, CreatedAt, Activity, Progress, Error: error } = operation;
-  const { tone, label } = STATES[State];
+  const { ID, Kind, State, Phase, CreatedAt, Activity, Progress, Question, Error: error } = operation;
+  const { tone, label } = Question ? { tone: 'warning', label: 'needs a decision' } : STATES[State];
   // A rollback operation also watches deployments that turn out not to need one.
   const noun = Kind === 'rollback' ? 'Deployment' : capitalize(Kind);
   const cancel = Kind === 'restore' && !error && Phase !== 'finishing'
     && html`<${Button} changes small onClick=${() => post(url`/bramble/operations/${ID}/cancel`)}>Cancel restore<//>`;
-  const action = State === 'running' ? cancel : html`<${Button} small onClick=${() => dismiss(ID)}>Dismiss<//>`;
+  const running = Kind === 'update' ? updateActions(operation) : cancel;
+  const action = State === 'running' ? running : html`<${Button} small onClick=${() => dismiss(ID)}>Dismiss<//>`;
   const lines = [...Progress, ...Activity].map((line) => sentence(line.replace(/^warning:/, 'Warning:')));
   return html`<${Notice} tone=${tone} title="${noun} of ${subjectOf(operation)} ${label}" actions=${action}>
-    ${error && html`<p>${errorText(error)}</p>`}
+    ${(Question || error) && html`<p>${errorText(Question || error)}</p>`}
     <p>Started <${Ago} time=${CreatedAt} />.${State === 'running' && ' It continues if you close this page.'}</p>
     ${lines.length > 0 && html`<ul>${lines.map((line) => html`<li>${line}</li>`)}</ul>`}
   <//>`;

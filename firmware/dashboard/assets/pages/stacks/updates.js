@@ -1,13 +1,19 @@
-// Compares the images of a stack with their registries, which are contacted only while this tab is opened.
+// The available updates of one stack or of all. Registries are contacted only when the list is opened.
 
-import { get, post, url } from '../../lib/api.js';
-import { count, shortId } from '../../lib/format.js';
-import { Badge, Button, Card, confirm, html, Resource, Table, useResource } from '../../ui.js';
-import { revisionOf, track } from './progress.js';
+import { get } from '../../lib/api.js';
+import { imageName, sentence } from '../../lib/format.js';
+import { href } from '../../lib/router.js';
+import { Badge, Button, Card, Empty, html, PageHeader, Resource, Table, useResource, useState } from '../../ui.js';
+import { Operations, useOperations } from './operations.js';
+import { CheckpointCard } from './updates/checkpoint.js';
+import { UpdateDialog } from './updates/dialog.js';
+import { UnattendedCard } from './updates/unattended.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
- * @typedef {{Service: string, Image: string, Running: string | null, Latest: string | null, State: string}} ImageUpdate
+ * @typedef {import('./updates/dialog.js').Selection} Selection
+ * @typedef {{Stack: string, Service: string, Image: string, State: string, NewerTag: ?string, MajorTag: ?string,
+ *   Notes: string[]}} Row
  */
 
 const STATES = {
@@ -17,55 +23,75 @@ const STATES = {
   unknown: { tone: 'neutral', label: 'Check failed' },
 };
 
-/**
- * @param {{name: string}} props
- * @returns {View}
- */
-export function Updates({ name }) {
-  const updates = useResource((signal) => get(url`/bramble/stacks/${name}/updates`, { signal }), [revisionOf(name)]);
-  const outdated = updates.data?.filter((row) => row.State === 'outdated') ?? [];
-  /** @type {(row: ImageUpdate) => View} */
-  const state = (row) => html`<div><${Badge} ...${STATES[row.State]} />
-    ${row.State === 'unknown'
-      && html`<p class="small muted">The registry is unreachable, denies access or lacks the tag.</p>`}</div>`;
-  /** @type {(row: ImageUpdate) => View} */
-  const digests = (row) => html`<span class="mono muted">
-    ${[...new Set([row.Running, row.Latest])].flatMap((digest) => (digest ? shortId(digest) : [])).join(' → ')}
-  </span>`;
-  /** @type {(row: ImageUpdate) => View} */
-  const action = (row) => row.State === 'outdated'
-    && html`<${Button} changes small onClick=${() => install(name, [row])}>Update<//>`;
-  const columns = [
-    { title: 'Service', cell: (row) => html`<span class="strong">${row.Service}</span>` },
-    { title: 'Image', cell: (row) => html`<span class="mono">${row.Image}</span>` },
-    { title: 'Digest', wide: true, cell: digests },
-    { title: 'State', cell: state },
-    { title: 'Actions', actions: true, cell: action },
-  ];
-  const actions = html`
-    <${Button} small icon="refresh-cw" busy=${updates.isLoading} onClick=${updates.reload}>Check again<//>
-    ${outdated.length > 1
-      && html`<${Button} changes small kind="primary" onClick=${() => install(name, outdated)}>Update all<//>`}`;
-  return html`<${Card} flush title="Image updates" actions=${actions}
-    description="Compares each running image with its tag. To move to another tag, edit the stack.">
-    <${Resource} of=${updates}>${(rows) => html`
-      <${Table} label="Images" rows=${rows} rowKey=${(row) => row.Service} columns=${columns} />`}<//>
-  <//>`;
+/** @type {() => View} */
+export function AllUpdates() {
+  const operations = useOperations(({ Kind }) => Kind !== 'restore');
+  return html`
+    <${PageHeader} title="Updates" parents=${[{ label: 'Stacks', href: href('stacks') }]} />
+    <${Operations} operations=${operations} />
+    ${operations && html`<${UpdateList} epoch=${operations.map(({ ID, State }) => ID + State).join()} />`}`;
 }
 
-/**
- * @param {string} name
- * @param {ImageUpdate[]} updates
- * @returns {Promise<boolean>}
- */
-function install(name, updates) {
-  const service = updates.map((update) => update.Service);
-  return confirm({
-    title: `Update ${count(service.length, 'service')}?`,
-    message: `This restarts ${service.join(', ')} with the new image. A rollback restores the old image, `
-      + 'but not data that the new version has migrated, so back up its volumes first.',
-    action: 'Update',
-    danger: false,
-    run: () => track(name, 'Update', () => post(url`/bramble/stacks/${name}/update`, null, { query: { service } })),
+/** The tab of one stack. A new `epoch` reloads it. @type {(props: {name: string, epoch: string}) => View} */
+export function Updates({ name, epoch }) {
+  const [edits, setEdits] = useState(0);
+  return html`
+    <${UpdateList} name=${name} epoch=${`${epoch} ${edits}`} />
+    <${CheckpointCard} name=${name} epoch=${epoch} />
+    <${UnattendedCard} name=${name} onChange=${() => setEdits(edits + 1)} />`;
+}
+
+/** @type {(row: Row) => View} */
+function state({ State, NewerTag, MajorTag, Notes }) {
+  const notes = State === 'unknown' ? ['The registry is unreachable, denies access or lacks the tag', ...Notes] : Notes;
+  return html`<div>
+    <${Badge} ...${STATES[State === 'current' && (NewerTag || MajorTag) ? 'outdated' : State]} />
+    ${notes.map((note) => html`<p class="small muted">${sentence(note)}</p>`)}
+  </div>`;
+}
+
+/** @type {(props: {name?: string, epoch: string}) => View} */
+function UpdateList({ name, epoch }) {
+  const query = { stack: name };
+  const updates = useResource((signal) => get('/bramble/stack-updates', { signal, query }), [name, epoch]);
+  const [selection, select] = useState(/** @type {Selection | null} */ (null));
+  /** @type {(rows: Row[], tagOf: (row: Row) => ?string) => void} */
+  const choose = (rows, tagOf) => select({
+    name: rows[0].Stack,
+    services: rows.map((row) => row.Service),
+    tags: Object.fromEntries(rows.filter(tagOf).map((row) => [row.Service, tagOf(row) ?? ''])),
+    isMajor: rows.some((row) => row.MajorTag && row.MajorTag === tagOf(row)),
   });
+  /** @type {(row: Row, tag: ?string, label: string) => View} */
+  const button = (row, tag, label) =>
+    html`<${Button} changes small onClick=${() => choose([row], () => tag)}>${label}<//>`;
+  /** @type {(row: Row) => View} */
+  const buttons = (row) => html`<div class="row">
+    ${row.State === 'outdated' && button(row, null, 'Update')}
+    ${row.NewerTag && button(row, row.NewerTag, `Update to ${row.NewerTag}`)}
+    ${row.MajorTag && button(row, row.MajorTag, `Major version ${row.MajorTag}`)}
+  </div>`;
+  /** @type {(row: Row) => View} */
+  const service = ({ Stack, Service }) => (name
+    ? html`<span class="strong">${Service}</span>`
+    : html`<a class="strong" href=${href('stacks', Stack, 'updates')}>${Service}</a>`);
+  const columns = [
+    { title: 'Service', cell: service },
+    { title: 'Image', cell: (row) => html`<span class="mono">${imageName(row.Image)}</span>` },
+    { title: 'State', cell: state },
+    { title: 'Install', cell: buttons },
+  ];
+  const due = updates.data?.filter((row) => row.State === 'outdated' || (row.State === 'current' && row.NewerTag));
+  const actions = html`
+    <${Button} small icon="refresh-cw" busy=${updates.isLoading} onClick=${updates.reload}>Check again<//>
+    ${name && due?.length > 1 && html`<${Button} changes small kind="primary"
+      onClick=${() => choose(due, (row) => row.NewerTag)}>Update all<//>`}`;
+  return html`
+    <${Card} flush title="Image updates" actions=${actions}
+      description="New images for the running tags, and newer tags of the same shape.">
+      <${Resource} of=${updates}>${(rows) => html`
+        <${Table} label="Images" rows=${rows} rowKey=${(row) => row.Service} columns=${columns}
+          empty=${html`<${Empty} icon="layers" title="No stacks yet" />`} />`}<//>
+    <//>
+    ${selection && html`<${UpdateDialog} ...${selection} onClose=${() => select(null)} />`}`;
 }

@@ -1,0 +1,135 @@
+//! The deployment that changes only a stack's images.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use bramble_api_types::{
+    container::write_image,
+    stack::{ImageState, StackSpec},
+    stack_update::UpdateRequest,
+};
+use bramble_cluster::{
+    ClusterState, ImageName, ImageReference, Service, ServiceId, ServiceSpec, StackDeployment,
+    limits,
+};
+use bramble_compose::stack::IMAGE_LABEL;
+use futures_util::future::try_join_all;
+
+use super::{
+    compare,
+    retag::{retag, with_tag},
+    services_of,
+};
+use crate::{Control, ControlError, images::resolve, stacks::stored};
+
+/// Resolves a request's tags. The deployment has no services if all are current.
+pub(super) async fn plan(
+    control: &Control,
+    state: &ClusterState,
+    name: &str,
+    request: &UpdateRequest,
+) -> Result<(StackDeployment, Vec<String>), ControlError> {
+    let services = services_of(state, name)?;
+    let find = |word: &String| {
+        let named = |full: &str| services.iter().find(|service| service.spec.name == full);
+        named(word).or_else(|| named(&format!("{name}_{word}"))).ok_or_else(|| {
+            ControlError::BadRequest(format!("stack {name} has no service `{word}`"))
+        })
+    };
+    let selected = request.services.iter().map(find).collect::<Result<Vec<_>, _>>()?;
+    let mut moved = BTreeMap::new();
+    for (word, tag) in &request.tags {
+        let spec = &find(word)?.spec;
+        let image = with_tag(&spec.task.container.image.name, tag);
+        if !image.parse::<ImageName>().is_ok_and(|parsed| parsed.tag() == Some(tag)) {
+            return Err(ControlError::BadRequest(format!(
+                "invalid tag `{tag}`: expected a tag without the image's name, such as 1.2.3"
+            )));
+        }
+        moved.insert(spec.name.clone(), image);
+    }
+    let mut content = stored::find(state, name, None).and_then(stored::decode).ok();
+    let mut warnings = Vec::new();
+    if !moved.is_empty() {
+        if let Some(mut stored) = content.take_if(|it| !it.sources.compose.is_empty()) {
+            let name = name.to_owned();
+            let edit = bramble_threads::spawn_blocking(move || {
+                retag(&name, &mut stored, &mut moved).map(|notes| (Some(stored), moved, notes))
+            });
+            (content, moved, warnings) =
+                edit.await.map_err(|error| ControlError::internal(&error))??;
+        }
+        warnings.push("change the tag in your own copy of the Compose files too: deploying the old one would downgrade".to_owned());
+    }
+    let mut lookups = Vec::new();
+    for service in &services {
+        let written = moved.get(&service.spec.name);
+        if written.is_some() || selected.is_empty() || selected.contains(&service) {
+            lookups.push(updated(control, service, written));
+        }
+    }
+    let changed = try_join_all(lookups).await?.into_iter().flatten().collect();
+    Ok((deployment(state, name, content, changed), warnings))
+}
+
+/// Deploys `services`, and stores `content` with their images as the next revision.
+pub(super) fn deployment(
+    state: &ClusterState,
+    name: &str,
+    mut content: Option<StackSpec>,
+    services: Vec<(ServiceId, ServiceSpec)>,
+) -> StackDeployment {
+    for stored in content.iter_mut().flat_map(|content| &mut content.services) {
+        if let Some((_, spec)) = services.iter().find(|(_, spec)| spec.name == stored.name) {
+            stored.task_template.container_spec.image = write_image(&spec.task.container.image);
+            stored.labels.extend(
+                spec.labels.get(IMAGE_LABEL).map(|image| (IMAGE_LABEL.to_owned(), image.clone())),
+            );
+        }
+    }
+    let content = content.and_then(|content| serde_json::to_vec(&content).ok());
+    StackDeployment {
+        name: name.to_owned(),
+        planned_at: state.version(),
+        services,
+        retired_networks: state
+            .stacks()
+            .get(name)
+            .map(|stack| stack.retired_networks.clone())
+            .unwrap_or_default(),
+        content: content
+            .filter(|json| json.len() <= limits::STACK_REVISION_BYTES)
+            .unwrap_or_default()
+            .into(),
+        ..StackDeployment::default()
+    }
+}
+
+/// The service with the current image of `written`, or else of its own tag; `None` if it has that.
+async fn updated(
+    control: &Control,
+    service: &Service,
+    written: Option<&String>,
+) -> Result<Option<(ServiceId, ServiceSpec)>, ControlError> {
+    let mut spec = service.spec.clone();
+    if let Some(written) = written {
+        let name =
+            written.parse::<ImageName>().map_err(|error| ControlError::invalid(&error))?.familiar();
+        let digest =
+            Some(resolve::of(control, written, resolve::login_for(control, &spec)).await?.digest);
+        Arc::make_mut(&mut spec.task).container.image = ImageReference { name, digest };
+        spec.labels.insert(IMAGE_LABEL.to_owned(), written.clone());
+    } else {
+        let (update, latest) = compare(control, service).await;
+        match update.state {
+            ImageState::Outdated => Arc::make_mut(&mut spec.task).container.image.digest = latest,
+            ImageState::Current | ImageState::Pinned => {}
+            ImageState::Unknown => {
+                return Err(ControlError::Conflict(format!(
+                    "failed to look up {} in its registry: try again, or select other services with --service",
+                    update.image
+                )));
+            }
+        }
+    }
+    Ok((spec.task != service.spec.task).then_some((service.id, spec)))
+}

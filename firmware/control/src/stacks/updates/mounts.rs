@@ -1,0 +1,96 @@
+//! Finds the `VOLUME` paths that an update would leave empty. An application that starts without
+//! its data looks healthy, so no trial would notice.
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use bramble_api_types::container::write_image;
+use bramble_cluster::{ClusterState, ServiceSpec, StackDeployment};
+use bramble_images::ImageConfig;
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use crate::{
+    Control,
+    images::{resolve, stored_config},
+    lookup,
+    services::data::is_anonymous,
+};
+
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The configuration of a service's image, without pulling its layers.
+pub(super) async fn image_config(control: &Control, spec: &ServiceSpec) -> Option<ImageConfig> {
+    let (state, name) = (control.cluster.state(), write_image(&spec.task.container.image));
+    if let Ok(image) = lookup::image(&state, &name)
+        && let Some(config) = stored_config(control, image).await
+    {
+        return Some(config);
+    }
+    let (name, login) = (name.parse().ok()?, resolve::login_for(control, spec));
+    timeout(REGISTRY_TIMEOUT, control.images.registries().newer_config(&name, login, None))
+        .await
+        .ok()?
+}
+
+/// Describes each such path. Unless the update `is_rolling`, unchanged services restart too.
+pub(super) async fn emptied(
+    control: &Control,
+    state: &ClusterState,
+    deployment: &StackDeployment,
+    is_rolling: bool,
+) -> Vec<String> {
+    let mut checks = Vec::new();
+    for service in state.services_of(&deployment.name) {
+        let deployed = deployment.services.iter().find(|(id, _)| *id == service.id);
+        let (old, new) = (&service.spec, deployed.map_or(&service.spec, |(_, spec)| spec));
+        let restarts = (!is_rolling || old.task != new.task)
+            && !deployment.removed_services.contains(&service.id);
+        if restarts && !new.mode.is_job() && !new.may_leave_volumes() {
+            checks.push(of_service(control, old, new));
+        }
+    }
+    join_all(checks).await.concat()
+}
+
+async fn of_service(control: &Control, old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
+    let (name, image) = (&new.name, &new.task.container.image);
+    let (before, after) = tokio::join!(declared(control, old), declared(control, new));
+    if after.is_none() && *image != old.task.container.image {
+        return vec![format!("{name}: failed to read which volumes {} declares", image.name)];
+    }
+    let (before, after) = (before.unwrap_or_default(), after.unwrap_or_default());
+    let anonymous = old.task.container.mounts.iter().filter(|mount| is_anonymous(mount));
+    let mut temporary = BTreeSet::from_iter(anonymous.map(|mount| PathBuf::from(&mount.target)));
+    temporary.extend(before.iter().filter(|path| !is_mounted(old, path)).cloned());
+    let mut found = Vec::from_iter(temporary.iter().map(|path| {
+        format!("{name}: {} is a temporary volume, which a restart empties: save its files with `docker cp`, and mount a named volume there", path.display())
+    }));
+    for path in after.difference(&before).filter(|path| !is_mounted(old, path)) {
+        let advice = match before.difference(&after).next() {
+            Some(earlier) => format!(
+                "its data may have moved from {}, so see the image's upgrade notes",
+                earlier.display()
+            ),
+            None if is_mounted(new, path) => continue,
+            None => "mount a volume there in the Compose file".to_owned(),
+        };
+        found.push(format!(
+            "{name}: the new image declares the volume {}, which may start empty: {advice}",
+            path.display()
+        ));
+    }
+    found
+}
+
+async fn declared(control: &Control, spec: &ServiceSpec) -> Option<BTreeSet<PathBuf>> {
+    let paths = image_config(control, spec).await?.volumes.into_iter().map(PathBuf::from);
+    Some(paths.filter(|path| path.is_absolute()).collect())
+}
+
+fn is_mounted(spec: &ServiceSpec, path: &Path) -> bool {
+    spec.task.container.mounts.iter().any(|mount| Path::new(&mount.target) == path)
+}

@@ -1,0 +1,4 @@
+//! Which newer images a stack is offered, and when they are installed unattended.
+
+pub mod schedule;
+pub mod tags;

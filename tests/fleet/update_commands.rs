@@ -1,0 +1,178 @@
+//! The commands around `bramble stack update`: tags, refusals, questions and unattended updates.
+
+use std::process::{Child, Stdio};
+
+use bramble_tests::registry;
+
+use crate::project::Project;
+
+const UPDATE: &str = "bramble stack update shop --monitor 1s";
+const VERSION: &str = "bramble exec shop_app cat /version";
+const REPOSITORY: &str = "127.0.0.1:5001/app";
+
+/// Debian's registry on node 1.
+struct Registry(Child);
+
+impl Registry {
+    fn start(project: &Project) -> Self {
+        let config =
+            registry::configure(&project.lab.folder().join("project/base"), "127.0.0.1:5001", "");
+        let mut server = project.lab.on_board(1, "docker-registry");
+        server.arg("serve").arg(config).stdout(Stdio::null()).stderr(Stdio::null());
+        let registry = Self(server.spawn().unwrap());
+        project.lab.wait("the registry answers", || project.reaches(1, "127.0.0.1:5001/v2/"));
+        registry
+    }
+}
+
+impl Drop for Registry {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn build(project: &Project, name: &str, version: &str, more: &str) {
+    project.write("app/Dockerfile", &format!("FROM busybox\nRUN echo {version} >/version\n{more}"));
+    project.run(&format!("docker build -t {name} app"));
+}
+
+fn publish(project: &Project, tag: &str, version: &str, more: &str) {
+    let name = format!("{REPOSITORY}:{tag}");
+    build(project, &name, version, more);
+    project.run(&format!("docker push {name} && docker rmi {name}"));
+}
+
+fn compose(project: &Project, image: &str, mount: &str) {
+    let policy = "deploy: {update_config: {monitor: 1s}, restart_policy: {delay: 100ms}}";
+    let app = format!("{{image: '{image}', volumes: [{mount}], {policy}}}");
+    project.write(
+        "compose.yaml",
+        &format!("# 1.2.3\nservices:\n  app: {app}\nvolumes: {{data: {{}}, other: {{}}}}"),
+    );
+}
+
+#[test]
+fn a_newer_tag_is_listed_installed_and_stored_but_never_starts_without_its_data() {
+    let project = Project::new(1);
+    let _registry = Registry::start(&project);
+    for (version, path) in [("1.2.3", "/data"), ("1.10.0", "/data"), ("2.0.0", "/srv")] {
+        publish(&project, &format!("{version}-slim"), version, &format!("VOLUME {path}"));
+    }
+    let image = format!("{REPOSITORY}:${{APP:-1.2.3}}-slim");
+    compose(&project, &image, "data:/data");
+    project.run("echo APP=1.2.3 >.env && bramble stack deploy shop && bramble exec shop_app touch /data/old");
+    assert_eq!(project.run(UPDATE), "Stack shop is up to date");
+    let list =
+        project.run("bramble stack updates --format '{{.State}} {{.NewerTag}} {{.MajorTag}}'");
+    assert_eq!(list, "current 1.10.0-slim 2.0.0-slim");
+
+    compose(&project, &image, "other:/data");
+    for (options, message) in [
+        ("--tag app=2.0.0-slim", "may have moved from /data"),
+        ("--tag app=9-slim", "no such image"),
+        ("--tag app=a:b", "invalid tag"),
+        ("--service absent", "no service `absent`"),
+        ("-c compose.yaml", "/data starts empty"),
+    ] {
+        project.refused(&format!("{UPDATE} {options}"), message);
+    }
+    let update = format!("{UPDATE} --tag app=1.10.0-slim");
+    assert!(project.run(&format!("{update} --dry-run")).contains("shop_data on board1"));
+    assert_eq!(project.run(VERSION), "1.2.3");
+    project.run(&format!("bramble operation wait \"$({update} --detach)\""));
+    assert_eq!(project.run(VERSION), "1.10.0");
+    project.run(
+        "bramble stack export shop -o saved && grep -r APP=1.10.0 saved && grep -r '# 1.2.3' saved",
+    );
+    assert_eq!(project.run("$(find saved -name bramble-deploy.sh) --dry-run"), "");
+
+    assert!(project.run("bramble stack checkpoint shop").contains("shop_data"));
+    project.refused("bramble stack rollback shop --with-data", "--yes");
+    project.run(
+        "bramble exec shop_app touch /data/new && bramble stack rollback shop --with-data --yes",
+    );
+    assert_eq!(project.run(&format!("{VERSION} && bramble exec shop_app ls /data")), "1.2.3\nold");
+}
+
+#[test]
+fn an_unattended_update_waits_keeps_the_major_version_and_is_not_repeated() {
+    let project = Project::new(1);
+    let release = |version: &str, more: &str| {
+        build(
+            &project,
+            "app",
+            version,
+            &format!("LABEL org.opencontainers.image.version={version}\n{more}"),
+        );
+    };
+    let lists = |text| project.await_output("bramble stack updates shop", text);
+    let states = "bramble operation ls --format '{{.State}}'";
+    release("1.0", "");
+    compose(&project, "app", "");
+    project.run("bramble stack deploy shop && bramble stack auto-update shop --window 00:00-24:00");
+    project.refused("bramble stack auto-update shop --window 2-5", "invalid window");
+    release("1.1", "");
+    lists("after 72 h");
+    project.run("bramble cluster update --hold-updates=true && bramble stack auto-update shop --window 00:00-24:00 --delay 0s");
+    lists("updates are on hold");
+    assert_eq!(project.run(states), "");
+    project.run("bramble cluster update --hold-updates=false");
+    project.await_output(states, "succeeded");
+    release("2.0", "");
+    lists("another major version");
+    release("1.2", "VOLUME /data");
+    project.await_output("bramble board", "unattended update of stack shop was refused");
+    release("1.3", "CMD exit 1");
+    project.await_output("bramble board", "is not repeated unattended");
+    project.await_output(states, "failed");
+    lists("already tried");
+    assert_eq!(project.run(&format!("{states} && {VERSION}")), "failed\nsucceeded\n1.1");
+    assert!(project.run("bramble stack auto-update shop --off").ends_with("are off"));
+}
+
+mod extended {
+    use super::{Project, REPOSITORY, Registry, UPDATE, VERSION, build, compose, publish};
+
+    #[test]
+    fn a_stack_with_data_moves_to_a_compatible_tag_unattended() {
+        let project = Project::new(1);
+        let _registry = Registry::start(&project);
+        for version in ["1.0", "1.1", "2.0"] {
+            publish(&project, version, version, "");
+        }
+        compose(&project, &format!("{REPOSITORY}:1.0"), "data:/data");
+        project.run("bramble stack deploy shop && bramble stack auto-update shop --window 00:00-24:00 --delay 0s");
+        project.await_output("bramble operation ls", "running");
+        assert_eq!(project.run(&format!("bramble operation wait && {VERSION}")), "1.1");
+        assert!(project.run("bramble stack export shop").contains("app:1.1"));
+        assert!(project.run("bramble stack updates").contains("another major version"));
+    }
+
+    #[test]
+    fn new_files_are_tried_and_a_question_is_answered_through_another_node() {
+        let mut project = Project::new(2);
+        project.node = 3 - project.lab.leader(1).unwrap();
+        build(&project, "app", "one", "");
+        compose(&project, "app", "data:/data, ./site:/site");
+        project.write("site/page", "first");
+        project.run("bramble stack deploy shop");
+        project.write("site/page", "second");
+        project.run(&format!("{UPDATE} -c compose.yaml"));
+        assert!(project.run(&format!("{UPDATE} -c compose.yaml")).ends_with("up to date"));
+
+        build(&project, "app:next", "two", "CMD rm /site/page; exit 1");
+        let update = format!("{UPDATE} --tag app=next --manual-rollback");
+        let typed = |keys: &str| format!("printf '{keys}' | script -qec '{update}' /dev/null");
+        project.refused(&typed("n\\n"), "nothing was changed");
+        project.refused(&typed("y\\nrollback\\n"), "images and data were restored");
+        assert_eq!(project.run(&format!("{VERSION} /site/page")), "one\nsecond");
+
+        project.refused(&update, "bramble operation accept");
+        project.refused("bramble operation wait", "bramble operation cancel");
+        assert!(project.run("bramble operation ls").contains("accept or cancel"));
+        project.run("bramble operation accept $(bramble operation ls -q | head -1)");
+        project.run("bramble stack checkpoint shop --discard");
+        project.refused("bramble stack rollback shop --with-data --yes", "no checkpoint");
+    }
+}
