@@ -13,7 +13,7 @@ use crate::{
     ContainerFile, ContainerRequest, Layout, Owner, SpecError, VolumeError, in_root,
     protocol::{Order, OrderV1},
     spec::{self, Written, board_resolv_conf},
-    volumes,
+    unwritable, volumes,
 };
 
 /// Programs detect that they run in a container by this file in their root.
@@ -73,6 +73,8 @@ pub(crate) fn create(layout: &Layout, request: &ContainerRequest) -> Result<(), 
         write(layout, id, &bundle, &written).and_then(|()| put(&layout.files(id), &request.files));
     if result.is_err() {
         drop(fs::remove_dir_all(&bundle));
+    } else if let Err(error) = unwritable::record(layout, request, &written.config) {
+        tracing::warn!(%id, %error, "failed to record the permissions of a container's mounts");
     }
     result
 }

@@ -41,6 +41,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
         mounts.share("/dev/mqueue");
     }
     let mut system = std::mem::take(&mut mounts.entries);
+    system.extend(v1_limits(layout, request));
     let mut targets = BTreeSet::new();
     for (index, mount) in request.spec.mounts.iter().enumerate() {
         let field = format!("mounts[{index}]");
@@ -225,6 +226,37 @@ fn defaults(spec: &ContainerSpec, is_privileged: bool) -> Vec<OciMount> {
         all.push(entry(SYSTEMD, "tmpfs", Path::new("tmpfs"), &with(&["mode=755"])));
     }
     all
+}
+
+/// Read-only views of a limited container's v1 cgroups, from which language runtimes size their heaps
+/// and thread pools. libcontainer's own v1 mounts are writable.
+fn v1_limits(layout: &Layout, request: &ContainerRequest) -> Vec<OciMount> {
+    let (root, limits) = (Path::new("/sys/fs/cgroup"), &request.resources);
+    let is_limited = limits.limit_memory_bytes != 0 || limits.limit_nano_cpus != 0;
+    let is_replaced = request
+        .spec
+        .mounts
+        .iter()
+        .any(|it| root.starts_with(&it.target) || Path::new(&it.target).starts_with(root));
+    if !is_limited || is_replaced || request.privileges.is_privileged || cgroups::is_unified() {
+        return Vec::new();
+    }
+    let cgroup = layout.container_cgroup(request.id);
+    let cgroup = cgroup.strip_prefix("/").unwrap_or(&cgroup);
+    let options = ["nosuid", "noexec", "nodev", "mode=755", "size=4k"];
+    let mut mounts = vec![entry(root, "tmpfs", Path::new("tmpfs"), &options)];
+    for hierarchy in ["cpu", "cpuacct", "cpuset", "memory", "pids"].map(|name| root.join(name)) {
+        if hierarchy.join("cgroup.procs").exists() {
+            // Without the type `bind`, it does not count among the container's data.
+            mounts.push(entry(
+                &hierarchy,
+                "none",
+                &hierarchy.join(cgroup),
+                &["rbind", "rprivate", "ro"],
+            ));
+        }
+    }
+    mounts
 }
 
 fn entry(target: impl AsRef<Path>, kind: &str, source: &Path, options: &[&str]) -> OciMount {

@@ -5,15 +5,16 @@
 //! repeats that, because attributes survive backups and moves. Files are staged and then renamed,
 //! so an interrupted delivery leaves no partial file and can be repeated.
 
+mod access;
 mod entry;
 mod leftovers;
 mod merge;
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File, Metadata},
+    fs::{self, File},
     io,
-    os::unix::fs::{MetadataExt, PermissionsExt, fchown},
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
@@ -21,7 +22,7 @@ use rustix::fs::{Mode, OFlags, mkdirat, renameat, symlinkat, syncfs};
 use serde::{Deserialize, Serialize};
 
 use self::{
-    entry::{Entry, Kind, read_mark, write_mark},
+    entry::{Access, Entry, Kind, read_mark, write_mark},
     merge::{Action, Comparison},
 };
 use super::{about::load, subpath::open};
@@ -55,6 +56,8 @@ pub(crate) struct Record {
     pub(crate) leftovers: Vec<PathBuf>,
     /// The latest images, oldest first, each with the files that it added.
     history: Vec<(String, Vec<PathBuf>)>,
+    /// The owner and mode with which each path was last sent.
+    access: BTreeMap<PathBuf, Access>,
 }
 
 impl Record {
@@ -97,21 +100,23 @@ pub(super) fn deliver(home: &Path, files: &Path, image: &str, content: &Path) ->
         fs::remove_dir_all(files.join(STAGING))?;
     }
     if record.image.is_empty() && fs::read_dir(files)?.next().is_none() {
-        let metadata = source.metadata()?;
-        set_access(&root, (metadata.uid(), metadata.gid()), &metadata)?;
+        Access::of(&source)?.set(&root)?;
     }
     let mut comparisons = Vec::new();
-    for path in paths(content)? {
+    for path in [PathBuf::new()].into_iter().chain(paths(content)?) {
         let Some(new) = Entry::read(&source, &path)? else { continue };
         let (current, recorded) = (Entry::read(&root, &path)?, record.marks.get(&path).cloned());
         let has_journal = merge::has_journal(&files.join(&path));
-        comparisons.push(Comparison { path, new, current, recorded, has_journal });
+        let recorded_access = record.access.get(&path).copied();
+        comparisons.push(Comparison { path, new, current, recorded, recorded_access, has_journal });
     }
     let mut actions = merge::decide(&comparisons);
     write(&source, &root, &comparisons, &mut actions)?;
     leftovers::settle(&root, &mut record, image, &comparisons)?;
     record.skipped.clear();
+    record.access.retain(|path, _| record.marks.contains_key(path));
     for (Comparison { path, new, .. }, action) in comparisons.into_iter().zip(actions) {
+        record.access.insert(path.clone(), new.access);
         match action {
             Action::Skip => record.skipped.push(path),
             Action::Write | Action::UpToDate => drop(record.marks.insert(path, new.mark())),
@@ -165,6 +170,9 @@ fn write(
             _ => actions[index] = Action::Skip,
         }
     }
+    for (file, _) in comparisons.iter().zip(actions).filter(|(_, it)| **it != Action::Write) {
+        access::update(root, file)?;
+    }
     Ok(syncfs(root)?)
 }
 
@@ -186,13 +194,8 @@ fn stage(source: &File, staging: &File, name: &str, file: &Comparison) -> io::Re
         write_mark(&copy, &file.new.mark())?;
         copy
     };
-    // Many images take ownership of their files when they first start.
-    set_access(&copy, file.current.as_ref().unwrap_or(&file.new).owner, &metadata)
-}
-
-fn set_access(file: &File, (user, group): (u32, u32), metadata: &Metadata) -> io::Result<()> {
-    fchown(file, Some(user), Some(group))?;
-    file.set_permissions(metadata.permissions())
+    file.new.access.record(&copy)?;
+    access::merged(file).set(&copy)
 }
 
 #[cfg(test)]

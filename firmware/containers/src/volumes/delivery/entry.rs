@@ -2,9 +2,9 @@
 
 use std::{
     ffi::CString,
-    fs::File,
+    fs::{File, Permissions},
     io::{self, Read},
-    os::unix::fs::MetadataExt,
+    os::unix::fs::{MetadataExt, PermissionsExt, fchown},
     path::Path,
 };
 
@@ -13,17 +13,21 @@ use rustix::{
     fs::{OFlags, XattrFlags, fgetxattr, fsetxattr, readlinkat},
     io::Errno,
 };
+use serde::{Deserialize, Serialize};
 
 use crate::volumes::subpath::open;
 
 /// Holds [`Entry::mark`] on a delivered file, and the image's digest on the volume's root.
 const ATTRIBUTE: &str = "user.bramble.delivered";
+/// Holds the [`Access`] that was sent last.
+const ACCESS_ATTRIBUTE: &str = "user.bramble.access";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) kind: Kind,
-    pub(super) mode: u32,
-    pub(super) owner: (u32, u32),
+    pub(super) access: Access,
+    /// The access that an earlier delivery noted on it.
+    pub(super) last_sent: Option<Access>,
     /// The mark that an earlier delivery left on the file.
     pub(super) attribute: Option<String>,
 }
@@ -43,6 +47,34 @@ pub(super) enum Kind {
     Other,
 }
 
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Access {
+    pub(super) owner: (u32, u32),
+    pub(super) mode: u32,
+}
+
+impl Access {
+    pub(super) fn of(file: &File) -> io::Result<Self> {
+        let metadata = file.metadata()?;
+        Ok(Self { owner: (metadata.uid(), metadata.gid()), mode: metadata.mode() & 0o7777 })
+    }
+
+    pub(super) fn last_sent(file: &File) -> Option<Self> {
+        serde_json::from_str(&read_attribute(file, ACCESS_ATTRIBUTE)?).ok()
+    }
+
+    pub(super) fn set(self, file: &File) -> io::Result<()> {
+        if Self::of(file)?.owner != self.owner {
+            fchown(file, Some(self.owner.0), Some(self.owner.1))?;
+        }
+        file.set_permissions(Permissions::from_mode(self.mode))
+    }
+
+    pub(super) fn record(self, file: &File) -> io::Result<()> {
+        write_attribute(file, ACCESS_ATTRIBUTE, &serde_json::to_string(&self)?)
+    }
+}
+
 impl Entry {
     /// Reads a path below `root`; `None` if it does not exist.
     pub(super) fn read(root: &File, path: &Path) -> io::Result<Option<Self>> {
@@ -57,21 +89,22 @@ impl Entry {
             }
         };
         let metadata = handle.metadata()?;
-        let (kind, attribute) = if metadata.is_file() {
+        let (kind, attribute, last_sent) = if metadata.is_file() {
             let file = open(root, path, OFlags::RDONLY | OFlags::NONBLOCK)?;
-            (read_file(&file)?, read_mark(&file))
+            (read_file(&file)?, read_mark(&file), Access::last_sent(&file))
         } else if metadata.is_symlink() {
-            (Kind::Link(readlinkat(&handle, "", Vec::new())?), None)
+            (Kind::Link(readlinkat(&handle, "", Vec::new())?), None, None)
+        } else if metadata.is_dir() {
+            (Kind::Directory, None, Access::last_sent(&open(root, path, OFlags::DIRECTORY)?))
         } else {
-            (if metadata.is_dir() { Kind::Directory } else { Kind::Other }, None)
+            (Kind::Other, None, None)
         };
-        let (mode, owner) = (metadata.mode() & 0o7777, (metadata.uid(), metadata.gid()));
-        Ok(Some(Self { kind, mode, owner, attribute }))
+        Ok(Some(Self { kind, access: Access::of(&handle)?, last_sent, attribute }))
     }
 
     /// Identifies the mode and the content.
     pub(super) fn mark(&self) -> String {
-        format!("{:o} {}", self.mode, self.content())
+        format!("{:o} {}", self.access.mode, self.content())
     }
 
     /// Whether it has the content that a mark names, in any mode.
@@ -105,14 +138,22 @@ fn read_file(mut file: &File) -> io::Result<Kind> {
 }
 
 pub(super) fn read_mark(file: &File) -> Option<String> {
+    read_attribute(file, ATTRIBUTE)
+}
+
+pub(super) fn write_mark(file: &File, mark: &str) -> io::Result<()> {
+    write_attribute(file, ATTRIBUTE, mark)
+}
+
+fn read_attribute(file: &File, name: &str) -> Option<String> {
     let mut value = [0; 128];
-    let length = fgetxattr(file, ATTRIBUTE, &mut value[..]).ok()?;
+    let length = fgetxattr(file, name, &mut value[..]).ok()?;
     String::from_utf8(value[..length].to_vec()).ok()
 }
 
-/// Sets the mark, if the file system has extended attributes.
-pub(super) fn write_mark(file: &File, mark: &str) -> io::Result<()> {
-    match fsetxattr(file, ATTRIBUTE, mark.as_bytes(), XattrFlags::empty()) {
+/// Sets an extended attribute, if the file system has them.
+fn write_attribute(file: &File, name: &str, value: &str) -> io::Result<()> {
+    match fsetxattr(file, name, value.as_bytes(), XattrFlags::empty()) {
         Ok(()) | Err(Errno::OPNOTSUPP) => Ok(()),
         Err(errno) => Err(errno.into()),
     }

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::entry::{Entry, Kind};
+use super::entry::{Access, Entry, Kind};
 
 /// The suffixes of the files in which SQLite keeps changes that its main file does not have yet.
 const JOURNALS: [&str; 3] = ["-wal", "-shm", "-journal"];
@@ -19,6 +19,7 @@ pub(super) struct Comparison {
     pub(super) current: Option<Entry>,
     /// The mark of its last delivery, according to the record.
     pub(super) recorded: Option<String>,
+    pub(super) recorded_access: Option<Access>,
     /// See [`has_journal`].
     pub(super) has_journal: bool,
 }
@@ -48,7 +49,7 @@ pub(super) fn decide(files: &[Comparison]) -> Vec<Action> {
     let action = |file: &Comparison| {
         let is_same = file.current.as_ref().is_some_and(|it| it.kind == file.new.kind);
         let last = file.delivered().next();
-        if last == Some(&file.new.mark())
+        if last.is_some_and(|mark| file.new.matches(mark))
             || (is_same && (last.is_none() || file.new.kind == Kind::Directory))
         {
             return Action::UpToDate;
@@ -68,7 +69,7 @@ pub(super) fn decide(files: &[Comparison]) -> Vec<Action> {
 
 impl Comparison {
     /// The marks of earlier deliveries, the most reliable first.
-    fn delivered(&self) -> impl Iterator<Item = &String> {
+    pub(super) fn delivered(&self) -> impl Iterator<Item = &String> {
         self.current.iter().flat_map(|current| &current.attribute).chain(&self.recorded)
     }
 

@@ -1,4 +1,4 @@
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
 
 use super::*;
 
@@ -124,4 +124,32 @@ fn seeded_data_survives_a_return_to_an_earlier_image() {
         volume.deliver("one", &[]);
         assert_eq!(volume.contents(), format!("table={written} version=15"));
     }
+}
+
+#[test]
+fn changed_owners_and_modes_arrive_unless_the_service_changed_them() {
+    let access = |user, mode| Access { owner: (user, user), mode };
+    let volume = Volume::new();
+    let file = |path: &str| File::open(volume.files().join(path)).unwrap();
+    let send = |image: &str, access: Access| {
+        let content = volume.0.path().join(image);
+        put(&content, &[("sub/edited", "1"), ("owned", "1"), ("private", image), ("key", "")]);
+        for path in ["", "sub", "sub/edited", "owned", "private", "key"] {
+            access.set(&File::open(content.join(path)).unwrap()).unwrap();
+        }
+        volume.deliver(image, &[])
+    };
+    send("one", access(501, 0o750));
+    put(&volume.files(), &[("sub/edited", "service"), ("key", "secret")]);
+    access(7, 0o750).set(&file("owned")).unwrap();
+    access(501, 0o4700).set(&file("private")).unwrap();
+    for (image, user, mode) in [("two", 1000, 0o777), ("moved", 1001, 0o775)] {
+        assert!(send(image, access(user, mode)).is_empty());
+        let found = |path| Access::of(&file(path)).unwrap();
+        assert_eq!(["", "sub", "sub/edited"].map(found), [access(user, mode); 3]);
+        let kept = [access(7, mode), access(user, 0o700), access(user, 0o750)];
+        assert_eq!(["owned", "private", "key"].map(found), kept);
+        fs::remove_file(volume.0.path().join(RECORD)).unwrap();
+    }
+    assert_eq!(volume.contents(), "key=secret owned=1 private=moved sub/edited=service");
 }
