@@ -104,3 +104,49 @@ fn a_plan_warns_of_a_service_that_no_node_can_run() {
         assert_eq!(plan.contains("app_web: no node can run it"), is_warned, "{plan}");
     }
 }
+
+#[test]
+fn host_network_services_share_a_node_and_leave_it_together() {
+    let project = Project::new(2);
+    let services = "services:
+  server:
+    image: busybox
+    network_mode: host
+    command: sh -c 'echo hello >/tmp/index.html; exec httpd -f -p 8123 -h /tmp'
+    deploy: {placement: {constraints: ['node.id${SERVER:-!=none}']}}
+  local:
+    image: busybox
+    network_mode: host
+    deploy: {placement: {constraints: ['node.id${LOCAL:-!=none}']}}
+  bridged: {image: busybox, extra_hosts: ['host:host-gateway'], depends_on: [server]}";
+    project.write("app.yaml", services);
+    let meet = || {
+        project.await_output("bramble exec app_local wget -qO- 127.0.0.1:8123", "hello");
+        project.await_output("bramble exec app_bridged timeout 5 wget -qO- host:8123", "hello");
+    };
+    project.run("bramble stack deploy -c app.yaml app");
+    meet();
+    let node =
+        project.run("docker inspect --type task -f {{.NodeID}} $(docker service ps -q app_server)");
+    let deploy = format!("SERVER='!={node}' bramble stack deploy -c app.yaml app");
+    let plan = project.run(&format!("LOCAL='=={node}' {deploy} --dry-run 2>&1"));
+    assert!(plan.contains("will not reach each other on the host network"), "{plan}");
+    project.run(&deploy);
+    meet();
+}
+
+#[test]
+fn why_names_an_unwritable_directory_and_its_remedy_works() {
+    let project = Project::new(1);
+    let command = "sh -c 'touch /data/new && echo task >>/data/sub/file && exec sleep 1d'";
+    let service =
+        format!("image: busybox, user: '1000:1000', volumes: [./data:/data], command: {command}");
+    project.write("app.yaml", &format!("services: {{red: {{{service}}}}}"));
+    project.write("data/sub/file", "sent\n");
+    project.run("chown -R 501:20 data && bramble stack deploy --detach -c app.yaml app");
+    project.await_output("bramble why app", "cannot write /data (owner 501:20, mode 755)");
+    project.await_output("bramble why app_red", "run `chown -R 1000:1000 ./data` and deploy again");
+    project.run("chown -R 1000:1000 ./data && bramble stack deploy --detach -c app.yaml app");
+    project.await_output("bramble exec app_red cat /data/sub/file", "sent\ntask\n");
+    project.await_output("bramble why app_red | grep -c 'cannot write'", "0");
+}

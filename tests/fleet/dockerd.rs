@@ -38,7 +38,11 @@ impl Dockerd {
     pub fn beside(lab: &Lab, node: u8) -> Self {
         let programs = std::env::var("BRAMBLE_DOCKERD_PATH").expect("tests/run sets it");
         let path = format!("{programs}:{}", std::env::var("PATH").expect("a search path"));
-        Self::by(lab.on_board(node, "dockerd").env("PATH", path).arg("--storage-driver=vfs"))
+        Self::by(
+            lab.on_board(node, "dockerd")
+                .env("PATH", path)
+                .args(["--storage-driver=vfs", "--init-path=/usr/bin/tini-static"]),
+        )
     }
 
     fn by(command: &mut Command) -> Self {

@@ -28,6 +28,7 @@ mod corruption;
 mod dashboard;
 mod database;
 mod diagnostics;
+mod differential;
 mod disk_volumes;
 mod disks;
 mod dockerd;

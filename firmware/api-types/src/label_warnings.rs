@@ -32,6 +32,7 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.backup.restore", &[Service, Volume]),
     ("bramble.backup.timeout", &[Service, Volume]),
     ("bramble.backup.to", &[Service, Volume]),
+    ("bramble.colocate", &[Service]),
     ("bramble.container-name", &[Service]),
     ("bramble.content", &[Volume]),
     ("bramble.depends-on", &[Service]),
@@ -54,6 +55,7 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.schedule", &[Service]),
     ("bramble.subpath", &[Volume]),
     ("bramble.time-zone", &[Service, Volume]),
+    ("bramble.update.exclude", &[Service]),
     ("bramble.volume", &[Service]),
 ];
 /// Longer keys are not compared with the known ones.
@@ -135,6 +137,7 @@ mod tests {
             assert!(warning.contains(expected), "{key}: {warning}");
         }
         assert_eq!(warning("bramble.backup", Volume), None);
+        assert_eq!(warning("bramble.update.exclude", Service), None);
         assert_eq!(warning("traefik.enable", Container), None);
     }
 }

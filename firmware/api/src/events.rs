@@ -7,7 +7,7 @@ use std::{
 };
 
 use axum::{body::Bytes, extract::State, response::Response, routing::get};
-use bramble_containers::KeeperEvent;
+use bramble_containers::{Health, KeeperEvent};
 use bramble_control::{
     Control,
     events::event::{Event, now},
@@ -68,6 +68,7 @@ async fn events(
     let (mut past, standalone) = control.engine.events();
     past.retain(|event| since.is_some_and(|since| event.at_nanoseconds >= since));
     let local = stream::select(received(standalone).map(Event::of_engine), task_events(&control));
+    let local = stream::select(local, health_events(&control));
     let cluster = cluster_events(&control).await;
     let left = until.map(|until| Duration::from_nanos(until.saturating_sub(now())));
     let over = async move {
@@ -109,6 +110,30 @@ fn task_events(control: &Arc<Control>) -> impl Stream<Item = Event> + use<> {
         let KeeperEvent::Container(status) = event else { return ready(None) };
         ready(Event::of_task(&status, |task| containers::attributes(&control, task)))
     })
+}
+
+/// The health changes of this node's tasks. Traefik adds a backend only after such an event.
+fn health_events(control: &Arc<Control>) -> impl Stream<Item = Event> + use<> {
+    let (control, mut checkups) = (Arc::clone(control), control.engine.keeper().checkups());
+    let first = Arc::clone(&checkups.borrow_and_update());
+    let changes = stream::unfold((checkups, first), |(mut checkups, before)| async move {
+        checkups.changed().await.ok()?;
+        let after = Arc::clone(&checkups.borrow_and_update());
+        let mut changed = Vec::from_iter(after.iter().map(|(id, it)| (*id, it.health)));
+        changed.retain(|(id, health)| before.get(id).is_none_or(|it| it.health != *health));
+        Some((stream::iter(changed), (checkups, after)))
+    });
+    let event = move |(id, health)| {
+        let action = match health {
+            Health::Healthy => "health_status: healthy",
+            Health::Unhealthy => "health_status: unhealthy",
+            Health::Untested | Health::Starting => return None,
+        };
+        let task = control.engine.keeper().containers().borrow().get(&id)?.owner.task()?;
+        let attributes = containers::attributes(&control, task);
+        Some(Event::of_engine(bramble_engine::Event::new("container", action, task, attributes)))
+    };
+    changes.flatten().map(event).filter_map(ready)
 }
 
 /// The cluster's events, from this node's state if it has one, and otherwise from the leader.

@@ -35,6 +35,7 @@ fn object(
         let value = values.remove(*name).unwrap_or_default();
         let place = next(place, name);
         if let Some(value) = one(value, *kind, &place, warnings)? {
+            check_volume_options(&value, &place)?;
             shaped.insert((*name).to_owned(), value);
         }
     }
@@ -42,13 +43,41 @@ fn object(
         let at = next(place, key);
         let misspelt = nearest(key, fields).filter(|meant| locates_data(place, meant));
         if let Some(meant) = misspelt.map(str::to_owned).or_else(|| misplaced(&at)) {
-            let reason =
-                format!("unknown key, which would leave data unsaved: did you mean `{meant}`?");
-            return Err(ComposeError::at(&at, reason));
+            return Err(misspelling(&at, &meant));
         }
         warnings.push(format!("{} is unknown and is ignored", at.join(".")));
     }
     Ok(shaped)
+}
+
+fn misspelling(place: &Place, meant: &str) -> ComposeError {
+    let reason = format!("unknown key, which would leave data unsaved: did you mean `{meant}`?");
+    ComposeError::at(place, reason)
+}
+
+/// Refuses the misspelt names in a volume's `driver_opts`.
+fn check_volume_options(options: &Value, place: &Place) -> Result<(), ComposeError> {
+    const OPTIONS: Fields = &[
+        ("device", Kind::Text),
+        ("o", Kind::Text),
+        ("replicas", Kind::Text),
+        ("size", Kind::Text),
+        ("type", Kind::Text),
+    ];
+    if !matches!(&place[..], [section, _, key] if section == "volumes" && key == "driver_opts") {
+        return Ok(());
+    }
+    for key in options.as_object().into_iter().flat_map(Map::keys) {
+        let meant = match key.as_str() {
+            "0" | "opt" | "opts" | "options" => Some("o"),
+            "copies" | "replicated" | "replication" => Some("replicas"),
+            other => nearest(other, OPTIONS),
+        };
+        if let Some(meant) = meant.filter(|meant| meant != key) {
+            return Err(misspelling(&next(place, key), meant));
+        }
+    }
+    Ok(())
 }
 
 /// The field that an unknown key is probably a misspelling of.

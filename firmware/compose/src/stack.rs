@@ -6,6 +6,7 @@
 
 mod beside;
 mod build;
+mod colocation;
 mod container;
 mod fields;
 mod networking;
@@ -161,6 +162,7 @@ fn objects(
         }
         stack.services.push(spec);
     }
+    colocation::label(&mut stack.services);
     for (key, network) in entries(&json["networks"]) {
         if network["external"] != true && used.contains(key) {
             stack.networks.push(networking::network(&relations, key, &mut stack.warnings));

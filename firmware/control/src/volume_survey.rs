@@ -7,9 +7,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_cluster::{Labels, NodeId, NodeState, has_shared_options};
+use bramble_cluster::{Labels, NodeId, NodeState, TaskId, has_shared_options};
 use bramble_compose::deploy::inode_identity;
-use bramble_containers::{Layout, footprint, host_path};
+use bramble_containers::{Layout, Unwritable, footprint, host_path};
 use futures_util::future::join_all;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -39,6 +39,8 @@ pub struct Query {
     pub suffixes: BTreeSet<PathBuf>,
     /// The volume names and bind sources to measure.
     pub measured: BTreeSet<String>,
+    /// If set, the node reports only the mounts that this task could not write.
+    pub task: Option<TaskId>,
 }
 
 /// One node's response.
@@ -51,6 +53,7 @@ pub struct Report {
     pub sizes: BTreeMap<String, (u64, bool)>,
     /// The free bytes on the data disk.
     pub free: u64,
+    pub unwritable: Vec<Unwritable>,
     /// Whether the node runs a release without this route.
     #[serde(skip)]
     pub is_outdated: bool,
@@ -117,7 +120,7 @@ impl Survey {
     }
 }
 
-async fn survey_node(
+pub(crate) async fn survey_node(
     control: &Control,
     node: NodeId,
     state: NodeState,
@@ -140,6 +143,12 @@ async fn survey_node(
 /// Surveys this node.
 pub async fn report(control: &Control, query: Query) -> Report {
     let (keeper, mut volumes) = (control.engine.keeper(), Vec::new());
+    if let Some(task) = query.task {
+        return Report {
+            unwritable: Unwritable::of(keeper.layout(), task.into()),
+            ..Report::default()
+        };
+    }
     let mut measured = BTreeMap::new();
     for volume in control.engine.volumes().list().await {
         let (skipped, leftovers) = keeper.undelivered_files(&volume.name).await;
@@ -167,7 +176,7 @@ pub async fn report(control: &Control, query: Query) -> Report {
             sizes: measure(measured),
             paths: find(&layout, query),
             free,
-            is_outdated: false,
+            ..Report::default()
         }
     })
     .await

@@ -1,5 +1,7 @@
 //! Explains the state of a stack, a service, a task, a node or a replicated volume.
 
+mod permissions;
+
 use std::sync::Arc;
 
 use bramble_api_types::{
@@ -10,9 +12,10 @@ use bramble_api_types::{
 };
 use bramble_cluster::{ClusterState, Node, Service, Task, Volume, counted};
 use bramble_planner::{
-    Subject, health,
+    Subject, health, separations,
     why::{self, Explanation},
 };
+use futures_util::FutureExt;
 
 use crate::{
     Control, ControlError,
@@ -50,6 +53,9 @@ pub async fn explain(control: &Control, name: &str) -> Result<Why, ControlError>
             of_object("board", it.id.to_string(), why::why_board(&state, now, it)),
         ),
     };
+    why.facts.extend(permissions::facts(control, &state, &subjects).boxed().await);
+    let apart = separations(&state, now, |it| subjects.contains(&Subject::Service(it.id)));
+    why.facts.extend(apart.into_iter().map(|(about, text)| Fact { about, text }));
     why.facts.extend(volumes.into_iter().map(|it| Fact { about: it.name, text: it.message }));
     let decisions = (control.cluster.decisions)();
     let mut decisions: Vec<Decision> = decisions

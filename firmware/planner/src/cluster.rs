@@ -18,7 +18,7 @@ use crate::{
     orchestrator::{self, rebalance},
     plan::Plan,
     protection, revision,
-    scheduler::{self, dependency},
+    scheduler::{self, colocation::Links, dependency},
     sidecars::Sidecars,
     tally::Tally,
     view::View,
@@ -45,7 +45,7 @@ pub struct Planner {
     now: Timestamp,
     tally: Tally,
     agenda: Agenda,
-    /// The sidecars and network owners of the last plan.
+    /// The sidecars, network owners and colocated services of the last plan.
     grouped: BTreeSet<ServiceId>,
 }
 
@@ -71,8 +71,8 @@ impl Planner {
         let verdicts = liveness::judge(state, heard, &mut draft);
         self.catch_up(state, heard, verdicts, now);
         // The members of a group depend on each other, so they are always dirty.
-        let sidecars = Sidecars::of(state);
-        let grouped: BTreeSet<_> = sidecars.members().collect();
+        let (sidecars, links) = (Sidecars::of(state), Links::of(state));
+        let grouped: BTreeSet<_> = sidecars.members().chain(links.members().into_keys()).collect();
         for service in grouped.union(&self.grouped) {
             self.agenda.add(*service);
         }
@@ -82,9 +82,11 @@ impl Planner {
         allocator::allocate(&mut view, &mut draft);
         volumes::reconcile(&view, &mut draft);
         protection::reconcile(state, &mut draft);
+        let colocation = links.resolve(&view, &sidecars);
+        colocation.reunite(&view, &mut draft);
         orchestrator::orchestrate(&view, &sidecars, &mut draft);
         rebalance::improve(&view, &self.grouped, &mut self.agenda.balanced, &mut draft);
-        scheduler::schedule(&mut view, &sidecars, &mut draft);
+        scheduler::schedule(&mut view, &sidecars, &colocation, &mut draft);
         history::prune(&view, &mut draft);
         revision::record_outcomes(state, &mut draft);
         authority::settle(state, &mut draft);

@@ -94,4 +94,7 @@ pub use membership::standby;
 pub use network_map::{may_alter_map, network_map};
 pub use node::plan_node;
 pub use plan::{Plan, Reason, Subject};
-pub use scheduler::filter::{meets, unplaceable};
+pub use scheduler::{
+    colocation::separations,
+    filter::{meets, unplaceable},
+};

@@ -4,6 +4,7 @@
 //! to the volume's node, and waits if that node cannot take it.
 
 mod candidates;
+pub(crate) mod colocation;
 pub(crate) mod dependency;
 pub(crate) mod filter;
 mod near_data;
@@ -21,7 +22,9 @@ use bramble_cluster::{
     TaskState, Timestamp, Version, VolumeUser,
 };
 
-use self::{candidates::Candidates, filter::Demand, task_counts::TaskCounts};
+use self::{
+    candidates::Candidates, colocation::Colocation, filter::Demand, task_counts::TaskCounts,
+};
 use crate::{
     draft::{Draft, Request},
     plan::Subject,
@@ -43,11 +46,18 @@ struct Search<'a> {
     candidates: Option<Candidates<'a>>,
     /// The services that join its network namespace.
     sidecars: Vec<&'a Service>,
+    /// The node of its colocated services, and what a first task waits for until that is certain.
+    home: (Option<NodeId>, Option<Wait>),
 }
 
 /// Schedules pending tasks, oldest first, then newly requested ones. Stops when the plan is full;
 /// the next plan continues.
-pub(crate) fn schedule<'a>(view: &mut View<'a>, sidecars: &Sidecars<'a>, draft: &mut Draft<'a>) {
+pub(crate) fn schedule<'a>(
+    view: &mut View<'a>,
+    sidecars: &Sidecars<'a>,
+    colocation: &Colocation<'_>,
+    draft: &mut Draft<'a>,
+) {
     let mut counted = BTreeMap::new();
     let mut waiting: Vec<(&'a Service, &'a Task)> = Vec::new();
     for group in &view.groups {
@@ -63,14 +73,14 @@ pub(crate) fn schedule<'a>(view: &mut View<'a>, sidecars: &Sidecars<'a>, draft: 
         }
         let search = counted
             .entry(service.id)
-            .or_insert_with(|| Search::new(view, sidecars, service, draft));
+            .or_insert_with(|| Search::new(view, sidecars, colocation, service, draft));
         draft.attend(service.id, |draft| give(view, service, task, search, draft));
     }
     for requests in requests.chunk_by(|one, other| one.service.id == other.service.id) {
         let service = requests[0].service;
         let mut search = counted
             .remove(&service.id)
-            .unwrap_or_else(|| Search::new(view, sidecars, service, draft));
+            .unwrap_or_else(|| Search::new(view, sidecars, colocation, service, draft));
         for request in requests {
             if draft.is_full() {
                 return;
@@ -181,13 +191,20 @@ fn explanation(wait: Wait, since: Timestamp, draft: &mut Draft<'_>) -> String {
 }
 
 impl<'a> Search<'a> {
-    fn new(view: &View<'_>, sidecars: &Sidecars<'a>, service: &Service, draft: &Draft<'_>) -> Self {
+    fn new(
+        view: &View<'_>,
+        sidecars: &Sidecars<'a>,
+        colocation: &Colocation<'_>,
+        service: &Service,
+        draft: &Draft<'_>,
+    ) -> Self {
         let missing = dependency::missing(view.state, service);
         Self {
             task_counts: TaskCounts::after(draft, view, service),
             missing,
             candidates: None,
             sidecars: sidecars.joining(service.id).to_vec(),
+            home: colocation.home(service),
         }
     }
 
@@ -207,6 +224,11 @@ impl<'a> Search<'a> {
         let mut location = locator.locate(view.now)?;
         let group = sidecars::nodes(view, (service, spec), &self.sidecars)?;
         location.preferred.splice(..0, group.clone());
+        match &self.home {
+            (_, Some(wait)) if cause == TaskCause::Created => return Err(wait.clone()),
+            (home, _) => location.preferred.extend(home.map(|node| [node].into())),
+        }
+        location.preferred.extend(location.apart_from_backups.take());
         let mut index = self.find(view, demand, &location).map_err(Wait::Blocked)?;
         if !matches!(cause, TaskCause::Created | TaskCause::Balanced)
             && let Some(holders) = rank::holders_as_good(view, spec, &self.task_counts, index)

@@ -43,7 +43,10 @@ pub(super) async fn inspect(
             }
         }
         Kind::Task(container) => {
-            shown["NetworkSettings"] = json!({ "Ports": {}, "Networks": listed.networks });
+            // Traefik takes a backend's default port from these keys.
+            let exposed = subject.config.exposed_ports.iter().filter(|_| subject.run().is_some());
+            let ports = Value::from_iter(exposed.map(|port| (port.clone(), Value::Null)));
+            shown["NetworkSettings"] = json!({ "Ports": ports, "Networks": listed.networks });
             if let Some(AssignedTask { spec, .. }) = &container.task {
                 let host = &mut shown["HostConfig"];
                 host["Mounts"] =

@@ -261,7 +261,13 @@ fn networks(map: &NetworkMap, task: &AssignedTask) -> BTreeMap<String, Value> {
     if let Some(network) = builtin {
         return BTreeMap::from([(network.name.to_owned(), json!({"NetworkID": network.id}))]);
     }
-    let places = task.attachments.iter().map(|attachment| {
+    // Traefik picks any of a container's addresses, and cannot reach the one on the ingress network.
+    let is_backend = task.spec.container.labels.keys().any(|key| key.starts_with("traefik."));
+    let shown = task.attachments.iter().filter(|attachment| {
+        let (id, asked) = (attachment.network.to_string(), &task.spec.networks);
+        !is_backend || task.attachments.len() == 1 || asked.iter().any(|it| it.target == id)
+    });
+    let places = shown.map(|attachment| {
         let id = attachment.network.to_string();
         let network = map.networks.get(&attachment.network);
         let asked = task.spec.networks.iter().filter(|asked| asked.target == id);

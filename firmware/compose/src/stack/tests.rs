@@ -402,6 +402,10 @@ fn a_misspelt_key_that_locates_data_is_refused() {
         ("volumes: [{type: volume, src: data, target: /data}]", "", "source"),
         ("volumes: ['data:/data']", "extrenal: true", "external"),
         ("volumes: ['data:/data']", "driver-opts: {type: nfs}", "driver_opts"),
+        ("volumes: ['data:/data']", "driver_opts: {replica: 2, size: 1g}", "replicas"),
+        ("volumes: ['data:/data']", "driver_opts: {replicas: 2, Size: 1g}", "size"),
+        ("volumes: ['data:/data']", "driver_opts: {type: nfs, devcie: ':/x'}", "device"),
+        ("volumes: ['data:/data']", "driver_opts: {type: none, options: bind}", "o"),
     ] {
         let text =
             format!("services:\n  db: {{image: db, {service}}}\nvolumes: {{data: {{{volume}}}}}");
@@ -421,5 +425,32 @@ fn all_uses_of_variables_share_one_budget() {
         };
         load(2).unwrap();
         assert!(load(150).unwrap_err().to_string().contains("more than 4 MiB"), "{setting}");
+    }
+}
+
+#[test]
+fn services_that_need_one_node_get_their_roles() {
+    let (host, gateway) =
+        ("image: a, network_mode: host", "image: a, extra_hosts: ['h:host-gateway']");
+    let routed = "image: a, labels: [traefik.enable=true]";
+    for (one, other, expected) in [
+        (host, gateway, ["host", "host"]),
+        (host, "image: a", ["", ""]),
+        (gateway, gateway, ["", ""]),
+        ("image: 'traefik:v3'", routed, ["proxy", "backend"]),
+        ("image: traefik", "image: a, volumes: ['/run/docker.sock:/s']", ["proxy", "proxy"]),
+        ("image: traefik/whoami", "image: a, labels: [traefik.enable=false]", ["", ""]),
+        ("image: a, environment: [TRAEFIK_PROVIDERS_DOCKER=true]", "image: a", ["proxy", ""]),
+        ("image: traefik, command: --providers.docker.swarmMode", routed, ["", "backend"]),
+        ("image: traefik, deploy: {labels: [bramble.colocate=none]}", host, ["none", ""]),
+    ] {
+        let text = format!("services: {{a: {{{one}}}, b: {{{other}}}}}");
+        let stack = deploy(&[("/lab/compose.yml", text.leak())]).unwrap();
+        let roles = stack.services.iter().map(|it| it.labels.get("bramble.colocate"));
+        assert_eq!(
+            Vec::from_iter(roles.map(|it| it.map_or("", String::as_str))),
+            expected,
+            "{one}"
+        );
     }
 }

@@ -6,7 +6,7 @@ use bramble_cluster::{
     ClusterState, ContainerNetwork, DIRECTORY_LABEL, Feature, STACK_LABEL, SUBPATH_LABEL,
     ServiceMode, ServiceSpec, StackDeployment,
 };
-use bramble_planner::{backup::label_warnings, unplaceable, volumes::handover};
+use bramble_planner::{backup::label_warnings, separations, unplaceable, volumes::handover};
 
 use crate::services::data::{has_same_target, mounts, source_of};
 
@@ -55,6 +55,9 @@ pub(super) fn review(
             }
         }
     }
+    let apart =
+        separations(after, after.volumes().surveyed_at(), |it| it.spec.stack() == Some(stack));
+    warnings.extend(apart.iter().map(|(name, text)| format!("{name}: it {text}")));
     // This must not depend on the submitted content, or a read-only client could guess a secret.
     let deployed = before.stacks().get(stack).map(|stack| stack.version);
     for document in before.documents().values() {

@@ -24,6 +24,8 @@ pub(crate) struct Location {
     pub(crate) required: Option<(BTreeSet<NodeId>, String)>,
     /// Sets of nodes to try first, in order.
     pub(crate) preferred: Vec<BTreeSet<NodeId>>,
+    /// The last preference for new data.
+    pub(crate) apart_from_backups: Option<BTreeSet<NodeId>>,
 }
 
 /// Why a task gets no node now.
@@ -94,7 +96,7 @@ impl<'a> Locator<'a> {
             .preferred
             .extend(unbound.iter().filter_map(|it| self.nodes_without_superseded(it)));
         if !unbound.is_empty() && !self.service.spec.has_copy_per_node() {
-            location.preferred.extend(self.nodes_apart_from_backups());
+            location.apart_from_backups = self.nodes_apart_from_backups();
         }
         Ok(location)
     }
@@ -136,7 +138,7 @@ impl<'a> Locator<'a> {
             return Ok(Location::default());
         };
         if self.service.spec.may_leave_volumes() {
-            return Ok(Location { required: None, preferred: vec![[node].into()] });
+            return Ok(Location { preferred: vec![[node].into()], ..Location::default() });
         }
         if self.state.member(node).is_none() {
             return Err(Wait::Blocked(format!(
@@ -145,7 +147,7 @@ impl<'a> Locator<'a> {
                 source.name, outdated.description.hostname
             )));
         }
-        Ok(Location { required: Some(([node].into(), source.name.clone())), preferred: Vec::new() })
+        Ok(Location { required: Some(([node].into(), source.name.clone())), ..Location::default() })
     }
 
     /// Restricts a location to the nodes that hold one of these equivalent volumes.

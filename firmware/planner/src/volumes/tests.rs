@@ -1,5 +1,6 @@
 mod capture;
 mod changes;
+mod colocation;
 mod disks;
 mod handover;
 mod offsite;

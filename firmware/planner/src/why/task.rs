@@ -15,7 +15,7 @@ use crate::{
     health::{CrashLoop, crash_loop},
     heard::Heard,
     orchestrator::restart,
-    scheduler::{filter::Demand, task_counts::TaskCounts},
+    scheduler::{colocation::Links, filter::Demand, task_counts::TaskCounts},
     view::{Board, View},
     volumes::{data_name, handover, location::Locator},
 };
@@ -204,6 +204,9 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
         }
         _ if could == 0 && view.boards.len() > 1 => {
             "is currently the only eligible node".to_owned()
+        }
+        _ if Links::of(state).members().contains_key(&service.id) => {
+            "was best for it and its colocated services".to_owned()
         }
         (_, Some(preference)) => format!(
             "was best for spreading {} by {}, and then by the number of tasks",

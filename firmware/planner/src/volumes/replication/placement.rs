@@ -7,7 +7,7 @@ use bramble_cluster::{
 
 use crate::{
     draft::Draft,
-    scheduler::filter::group_obstacle,
+    scheduler::{colocation::peer_volumes, filter::group_obstacle},
     timing::REBUILD_AFTER,
     view::{Board, View},
     volumes::migration::companions,
@@ -189,7 +189,9 @@ impl<'a> Placement<'a> {
     }
 
     fn second_copies(&self) -> impl Iterator<Item = (NodeId, &Replica)> {
-        let beside = self.group.iter().filter(|it| it.node == self.volume.node);
+        let peers = peer_volumes(self.view.state, &self.services);
+        let beside =
+            self.group.iter().copied().chain(peers).filter(|it| it.node == self.volume.node);
         beside.filter_map(|it| it.replication.as_ref()?.peer_of(it.node))
     }
 

@@ -348,3 +348,19 @@ fn the_secondary_gets_a_spare_image() {
     let prefetches = &site.world.state.service(service).unwrap().prefetches;
     assert_eq!(Vec::from_iter(prefetches.keys().copied()), [id(1)]);
 }
+
+#[test]
+fn host_network_services_fail_over_to_the_same_node() {
+    let mut site = Site::capable();
+    site.put(2, "a");
+    let services = [("one", &["a"][..]), ("two", &["b"]), ("three", &[])].map(|(name, volumes)| {
+        let spec = ServiceSpec { name: name.to_owned(), ..requesting(1, volumes, "64m") };
+        site.deploy(super::colocation::role("host", spec))
+    });
+    site.replicate();
+    assert_eq!(services.map(|it| site.nodes(it)), [[2]; 3]);
+    let second = site.pair("a")[1];
+    site.world.lose(2);
+    site.replicate();
+    assert_eq!(services.map(|it| site.nodes(it)), [[second]; 3]);
+}
