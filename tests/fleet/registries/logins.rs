@@ -239,14 +239,17 @@ mod extended {
 
     #[test]
     fn a_cluster_backup_restores_logins() {
+        let saved = tempfile::tempdir().unwrap();
+        let bramble = format!("cd '{}' && bramble cluster", saved.path().display());
+        let old = Project::new(1);
+        Registry::start(&old, 5001, FIRST).log_in(&old);
+        old.run(&format!("{bramble} recovery-key key && {bramble} backup --key-file key file"));
+        drop(old);
+
         let project = Project::new(1);
         let registry = Registry::start(&project, 5001, FIRST);
         registry.publish(&project, "tool", "tool");
-        registry.log_in(&project);
-        project
-            .run("bramble cluster recovery-key key && bramble cluster backup --key-file key saved");
-        project.run("bramble registry logout 127.0.0.1:5001");
-        project.run("bramble cluster restore --key-file key saved");
+        project.run(&format!("{bramble} restore --key-file key file"));
         assert_eq!(project.run("docker run --rm 127.0.0.1:5001/tool busybox cat /version"), "tool");
     }
 }
