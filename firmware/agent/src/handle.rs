@@ -194,6 +194,7 @@ impl Agent {
         let mut tasks = JoinSet::new();
         tasks.spawn(async { reconciler::run(runner.await).await });
         tasks.spawn(reconciler::run(reloads));
+        tasks.spawn(crate::links::follow_gates(orders.subscribe(), links.clone()));
         tasks.spawn(crate::saved_logs::run(orders.subscribe(), keeper.clone()));
         tasks.spawn(session.prefetches.clone().run(supply));
         tasks.spawn(keep_session(session, keys.clone()));

@@ -10,7 +10,9 @@ use bramble_cluster::{
     AssignedTask, Assignment, ContainerId, ContainerNetwork, ContainerSpec, Digest, Mount,
     MountKind, NetworkMap, Propagation, TaskId, chain,
 };
-use bramble_containers::{CallError, ContainerState, Keeper, NetworkMode, Owner, Refusal};
+use bramble_containers::{
+    CallError, ContainerState, Containers, Keeper, NetworkMode, Owner, Refusal,
+};
 use bramble_network::{ContainerLinks, LinkedContainer};
 use bramble_threads::JoinSet;
 use bramble_workload::{EffectiveSpec, Runtime, TASK_ROOTFS, Workload, own_network};
@@ -25,6 +27,7 @@ use crate::{
     devices::{self, Devices},
     documents::{self, Documents},
     images::Images,
+    links::linked,
     template::{self, BoardFacts},
     volumes,
     work::tasks,
@@ -100,24 +103,25 @@ impl Jobs {
         Self { tools, running: JoinSet::new(), turns: BTreeMap::new() }
     }
 
+    /// Adopts the links of the tasks that an earlier daemon started.
+    pub(crate) fn adopt(&self, assignment: &Assignment) {
+        let Tools { runtime, links, .. } = &self.tools;
+        let live = live_tasks(&runtime.keeper.containers().borrow());
+        for task in assignment.tasks.iter().filter(|task| live.contains(&task.id)) {
+            if links.namespace(task.id.into()).is_some() {
+                links.adopt(task.id.into(), linked(task));
+            }
+        }
+    }
+
     /// Removes an earlier daemon's leftovers: the files of task containers that never started, and
     /// the root file systems of those that exited.
     pub(crate) async fn clean(&self, assignment: &Assignment) {
         let Tools { runtime, links, .. } = &self.tools;
         let known = Arc::clone(&runtime.keeper.containers().borrow());
-        let live: BTreeSet<TaskId> = tasks(&known)
-            .into_iter()
-            .filter(|(_, state)| {
-                matches!(state, ContainerState::Starting | ContainerState::Running { .. })
-            })
-            .map(|(id, _)| id)
-            .collect();
+        let live = live_tasks(&known);
         for id in links.left_over() {
-            let owner = |task: &&AssignedTask| ContainerId::from(task.id) == id;
-            let is_live = live.iter().any(|task| ContainerId::from(*task) == id);
-            if let Some(task) = assignment.tasks.iter().find(owner).filter(|_| is_live) {
-                links.keep(id, linked(task));
-            } else if !is_live {
+            if live.iter().all(|task| ContainerId::from(*task) != id) {
                 self.tools.unlink(id).await;
             }
         }
@@ -340,7 +344,8 @@ impl Tools {
             ContainerNetwork::Own if !task.attachments.is_empty() => linked(task),
             ContainerNetwork::Own | ContainerNetwork::Board => return Ok(NetworkMode::Board),
         };
-        let ip = container.places.first().map(|place| place.ip);
+        let primary = container.identity.as_ref().map(|identity| &identity.primary);
+        let ip = primary.or_else(|| container.places.first()).map(|place| place.ip);
         let namespace = self.links.link(task.id.into(), container).await;
         let namespace = namespace.map_err(|error| chain(&error))?;
         Ok(own_network(namespace, ip))
@@ -362,13 +367,10 @@ impl Tools {
     }
 }
 
-/// The network configuration of a task's container.
-fn linked(task: &AssignedTask) -> LinkedContainer {
-    // Spec validation has already rejected invalid addresses.
-    let resolvers = task.spec.container.dns_servers.iter();
-    let resolvers = resolvers.filter_map(|server| server.parse().ok()).collect();
-    let (places, home_places) = (task.attachments.clone(), task.home_places.clone());
-    LinkedContainer { places, resolvers, home_places, ..LinkedContainer::default() }
+fn live_tasks(containers: &Containers) -> BTreeSet<TaskId> {
+    let mut tasks = tasks(containers);
+    tasks.retain(|_, it| matches!(it, ContainerState::Starting | ContainerState::Running { .. }));
+    tasks.into_keys().collect()
 }
 
 /// The name of a task's root file system in the store. The prefix marks it as the agent's.

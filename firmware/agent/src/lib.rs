@@ -34,6 +34,7 @@ mod images;
 mod introduction;
 mod jobs;
 mod lease;
+mod links;
 mod orders;
 mod outbox;
 mod prefetch;

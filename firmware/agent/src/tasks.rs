@@ -39,30 +39,34 @@ pub(crate) struct Tasks {
 }
 
 impl Tasks {
-    /// Resumes from the state that an earlier daemon left.
-    pub(crate) async fn take_over(
+    /// Resumes from the state that an earlier daemon left. Links are adopted before this returns, so
+    /// that the mesh's first rules include them.
+    pub(crate) fn take_over(
         orders: Orders,
         (containers, checkups): (watch::Receiver<Containers>, watch::Receiver<Checkups>),
         outbox: Outbox,
         jobs: Jobs,
         starter: Starter,
-    ) -> Self {
+    ) -> impl Future<Output = Self> {
         let current = orders.subscribe();
         let assignment =
             starter.assignment().unwrap_or_else(|| Arc::clone(&current.borrow().assignment));
-        jobs.clean(&assignment).await;
-        Self {
-            map: orders.map(),
-            work: Work::after(orders.refusals()),
-            orders,
-            current,
-            containers,
-            checkups,
-            outbox,
-            jobs,
-            starter,
-            session: 0,
-            known: None,
+        jobs.adopt(&assignment);
+        async move {
+            jobs.clean(&assignment).await;
+            Self {
+                map: orders.map(),
+                work: Work::after(orders.refusals()),
+                orders,
+                current,
+                containers,
+                checkups,
+                outbox,
+                jobs,
+                starter,
+                session: 0,
+                known: None,
+            }
         }
     }
 

@@ -1,7 +1,8 @@
 //! Expands Docker Swarm's template placeholders in a task spec.
 
 use bramble_cluster::{
-    AssignedTask, ContainerSpec, MountKind, NodeDescription, NodeId, Platform, template::Context,
+    AssignedTask, ContainerNetwork, ContainerSpec, MountKind, NodeDescription, NodeId, Platform,
+    template::Context,
 };
 use bramble_containers::SpecError;
 
@@ -29,6 +30,10 @@ pub(crate) fn fill(task: &AssignedTask, board: &BoardFacts) -> Result<ContainerS
     let values = values(task, board);
     let mut spec = task.spec.container.clone();
     fill_text(&values, "hostname", &mut spec.hostname)?;
+    let is_on_host = task.spec.network() == ContainerNetwork::Board;
+    if is_on_host && spec.hostname.is_empty() && !task.compose_name.is_empty() {
+        spec.hostname.clone_from(&board.hostname);
+    }
     for (index, entry) in spec.environment.iter_mut().enumerate() {
         fill_text(&values, &format!("environment[{index}]"), entry)?;
     }
@@ -94,6 +99,8 @@ mod tests {
             network_of: None,
             allows_slow_start: false,
             container_name: String::new(),
+            gate: None,
+            compose_name: String::new(),
             service_labels: Default::default(),
         };
         fill(&task, &BoardFacts { hostname: "shed".to_owned(), ..BoardFacts::default() })

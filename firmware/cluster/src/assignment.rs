@@ -185,6 +185,17 @@ pub struct AssignedTask {
     pub allows_slow_start: bool,
     /// The `container_name` of its service; empty if it has none.
     pub container_name: String,
+    /// Set while its service is closed to clients.
+    pub gate: Option<Gate>,
+    /// See [`crate::MappedEndpoint::compose_name`].
+    pub compose_name: String,
+}
+
+/// The only clients of a task whose update is on trial.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gate {
+    /// The addresses of its stack's wanted tasks.
+    pub peers: BTreeSet<IpAddr>,
 }
 
 /// A container's attachment to a network.

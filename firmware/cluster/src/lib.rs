@@ -108,8 +108,8 @@ mod witness;
 
 pub use access::{Access, Accesses, MetricsDigests};
 pub use assignment::{
-    AssignedTask, Assignment, AssignmentChange, Attachment, ChangedTask, Generation, HomePlace,
-    Peer, PinnedSlot, PinnedSlots, TaskReport,
+    AssignedTask, Assignment, AssignmentChange, Attachment, ChangedTask, Gate, Generation,
+    HomePlace, Peer, PinnedSlot, PinnedSlots, TaskReport,
 };
 pub use backup::{
     BACKUP_COMMAND_LABEL, BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL, BACKUP_KEEP_LABEL,

@@ -101,6 +101,9 @@ pub struct MappedEndpoint {
     pub names: BTreeMap<NetworkId, Vec<String>>,
     /// Whether session affinity is enabled.
     pub has_affinity: bool,
+    /// `PROJECT-SERVICE`, to which Compose appends a replica's number; empty unless the service
+    /// follows Compose.
+    pub compose_name: String,
 }
 
 /// Where a task runs.

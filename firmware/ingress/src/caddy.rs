@@ -14,6 +14,8 @@ use serde_json::{Value, json};
 
 const NOT_RESPONDING: &str = "This application is not responding. It may be stopped, still \
                               starting, or listening on a different port than its route names.\n";
+const UPDATING: &str = "This application is being updated. Try again shortly.\n";
+const RETRY_AFTER_SECONDS: &str = "30";
 /// How long a WebSocket outlives the configuration under which it was opened.
 const STREAM_CLOSE_DELAY: &str = "24h";
 
@@ -29,6 +31,8 @@ struct Site {
     route: Route,
     upstream: SocketAddr,
     url: String,
+    /// Whether its service is closed to clients.
+    is_gated: bool,
     /// The chain and the private key, as PEM.
     certificate: Option<(String, String)>,
 }
@@ -39,7 +43,8 @@ impl Configuration {
             let certificate = state
                 .certificate_for(&route.host)
                 .map(|it| (it.chain.clone(), String::from_utf8_lossy(&it.key).into_owned()));
-            Site { url: url(state, &route), route, upstream, certificate }
+            let is_gated = state.service(route.service).is_some_and(|service| service.is_gated);
+            Site { url: url(state, &route), route, upstream, is_gated, certificate }
         });
         let challenges = state
             .http_challenges()
@@ -158,18 +163,27 @@ fn server(port: u16, routes: &[Value]) -> Value {
         "automatic_https": {"disable": true},
         "read_header_timeout": "30s",
         "routes": routes,
-        "errors": {"routes": [{"handle": [text(503, NOT_RESPONDING)]}]},
+        "errors": {"routes": [{"handle": [unavailable(NOT_RESPONDING)]}]},
     })
 }
 
 /// Dials for each request, because a pooled connection to a lost node would hang.
 fn forward(site: &Site) -> Value {
+    if site.is_gated {
+        return unavailable(UPDATING);
+    }
     json!({
         "handler": "reverse_proxy",
         "upstreams": [{"dial": site.upstream}],
         "transport": {"protocol": "http", "dial_timeout": "400ms", "keep_alive": {"enabled": false}},
         "load_balancing": {"try_duration": "3s", "try_interval": "50ms"},
     })
+}
+
+fn unavailable(reason: &str) -> Value {
+    let mut response = text(503, reason);
+    response["headers"]["Retry-After"] = json!([RETRY_AFTER_SECONDS]);
+    response
 }
 
 fn redirect(site: &Site) -> Value {

@@ -3,6 +3,7 @@
 //! A container has one interface, `eth0`, with an address for each of its networks. All it sends
 //! goes to the node, which routes.
 
+mod gate;
 mod places;
 
 use std::{
@@ -14,7 +15,8 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::ContainerId;
+use bramble_cluster::{ContainerId, Gate};
+use futures_util::FutureExt;
 use nlink::{
     Route,
     netlink::{Connection, link::VethLink, namespace},
@@ -40,6 +42,9 @@ const INTERFACE: &str = "eth0";
 const BOARD: [u8; 6] = [0xee; 6];
 /// How long a container waits for the node's first rules, whose kernel modules load after a boot.
 const RULES_TIMEOUT: Duration = Duration::from_secs(60);
+/// Extensions of the empty files beside a namespace that tell the next daemon how it is set up.
+const GATED: &str = "gated";
+const REDIRECTED: &str = "redirected";
 
 /// Creating or removing a container's link failed.
 #[derive(Debug, thiserror::Error)]
@@ -64,7 +69,7 @@ pub enum LinkError {
         #[source]
         source: HomeLinkError,
     },
-    /// A sysctl could not be set.
+    /// A sysctl or marker file could not be written.
     #[error("cannot set up the network of container {id}")]
     Setting {
         /// The container.
@@ -134,7 +139,29 @@ impl ContainerLinks {
         names.filter_map(|name| name.parse().ok()).collect()
     }
 
-    /// Adopts a link from a previous daemon.
+    /// Adopts a task's link as a previous daemon left it. The peers of its gate are unknown until
+    /// [`Self::set_gate`].
+    pub fn adopt(&self, id: ContainerId, mut container: LinkedContainer) {
+        let has = |marker| self.folder.join(id.to_string()).with_extension(marker).exists();
+        container.gate = has(GATED).then(Gate::default);
+        container.identity = container.identity.filter(|_| has(REDIRECTED));
+        self.keep(id, container);
+    }
+
+    /// Changes the clients that a linked container accepts; `None` opens it to all.
+    ///
+    /// # Errors
+    /// Fails if the kernel rejects the change. The previous gate then remains.
+    pub async fn set_gate(&self, id: ContainerId, gate: Option<Gate>) -> Result<(), LinkError> {
+        let Some(path) = self.namespace(id) else { return Ok(()) };
+        blocking(set_gate(id, &path, gate.as_ref())).await?;
+        self.links.send_modify(|links| {
+            Arc::make_mut(links).entry(id).and_modify(|container| container.gate = gate);
+        });
+        Ok(())
+    }
+
+    /// Lists a container whose link exists.
     pub fn keep(&self, id: ContainerId, container: LinkedContainer) {
         self.links.send_modify(|links| {
             Arc::make_mut(links).insert(id, container);
@@ -209,8 +236,31 @@ async fn make(id: ContainerId, path: &Path, container: &LinkedContainer) -> Resu
     if container.places.is_empty() {
         return loopback(id, path).await.map(drop);
     }
+    if let Some(gate) = &container.gate {
+        set_gate(id, path, Some(gate)).await?;
+    }
     connect(id, path, container).await?;
     join_home(id, path, container).await
+}
+
+/// The marker exists whenever the table does, so that a crash cannot leave a container closed.
+async fn set_gate(id: ContainerId, path: &Path, gate: Option<&Gate>) -> Result<(), LinkError> {
+    mark(id, path, GATED)?;
+    let applied = gate::apply(path, gate).boxed().await;
+    applied.map_err(explain("change the update's firewall rules", id))?;
+    if gate.is_none() {
+        unmark(path, GATED);
+    }
+    Ok(())
+}
+
+fn mark(id: ContainerId, path: &Path, marker: &str) -> Result<(), LinkError> {
+    std::fs::write(path.with_extension(marker), "")
+        .map_err(|source| LinkError::Setting { id, source })
+}
+
+fn unmark(path: &Path, marker: &str) {
+    std::fs::remove_file(path.with_extension(marker)).ok();
 }
 
 async fn remove(id: ContainerId, path: &Path, may_be_on_lan: bool) -> Result<(), LinkError> {
@@ -222,6 +272,8 @@ async fn remove(id: ContainerId, path: &Path, may_be_on_lan: bool) -> Result<(),
         if may_be_on_lan && let Ok(inside) = Connection::<Route>::new_in(path) {
             home_links::leave(&inside).await.map_err(explain("remove a LAN interface", id))?;
         }
+        unmark(path, GATED);
+        unmark(path, REDIRECTED);
         namespace::delete_path(path).map_err(explain("remove the network namespace", id))?;
     }
     Ok(())
@@ -270,6 +322,10 @@ async fn connect(
     let ends = Ends::new(id, board, enter(id, path)?).await?;
     ends.raise().await.map_err(explain("bring up the link"))?;
     ends.settle(&[], &container.places).await?;
+    if let Some((ingress, primary)) = container.redirection() {
+        ends.send_from(primary, ingress).await.map_err(explain("add a route"))?;
+        mark(id, path, REDIRECTED)?;
+    }
     ends.add_link_local(&container.link_local_ips).await
 }
 

@@ -10,6 +10,7 @@
 //! - **uplink**: the interfaces and configuration that connect a node to the LAN. See [`uplink`].
 //! - **link**: a container's network namespace and its veth pair to the node. Each macvlan or
 //!   ipvlan network adds an interface on the LAN (`home` in identifiers).
+//! - **gate**: a filter in a task's namespace that admits only its own stack during an update.
 //! - **mesh**: connects the containers and published ports of all nodes. See [`mesh`].
 //! - **floating IP**: a LAN address that one node holds at a time. See `shared_address.rs`.
 //! - **name server**: the node's DNS server for containers, like Docker's at 127.0.0.11. **asker**:
@@ -56,8 +57,8 @@ pub use containers::{CleanError, clean, serve_containers, serve_containers_alone
 pub use gateway::Gateway;
 pub use home_links::HomeLinkError;
 pub use linked::{
-    BoardNetwork, BoardPort, LinkMap, LinkedContainer, LinkedContainers, PREFIX as LINK_PREFIX,
-    RESOLVER_INSIDE,
+    BoardNetwork, BoardPort, Identity, LinkMap, LinkedContainer, LinkedContainers,
+    PREFIX as LINK_PREFIX, RESOLVER_INSIDE,
 };
 pub use mdns::announce_local_names;
 pub use names::{Asker, Askers, NameServer, NamesError, OwnNames};

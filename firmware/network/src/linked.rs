@@ -2,11 +2,13 @@
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
     sync::Arc,
 };
 
-use bramble_cluster::{Attachment, ContainerId, Guest, HomePlace, NetworkId, PortProtocol};
+use bramble_cluster::{
+    Attachment, ContainerId, Gate, Guest, HomePlace, NetworkId, PortProtocol, ServiceId, Slot,
+};
 use serde::{Deserialize, Serialize};
 
 /// The name prefix of the node's veth interfaces.
@@ -16,6 +18,10 @@ pub(crate) const RESOLVER: (Ipv4Addr, u16) = (Ipv4Addr::new(169, 254, 1, 1), 745
 /// The DNS server address inside containers, as in Docker. Nothing binds it, so a container can run
 /// its own server on all addresses. It is routed to the node and translated there.
 pub const RESOLVER_INSIDE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
+/// The source addresses of a gated container's connections to itself through its service. No
+/// interface has them, which tells these connections from the node's.
+pub(crate) const HAIRPIN: (Ipv4Addr, Ipv6Addr) =
+    (Ipv4Addr::new(169, 254, 0, 2), Ipv6Addr::new(0xfd62, 0x7261, 0x6d62, 0x6c65, 0, 0, 1, 0));
 /// Bytes that the tunnel adds to a packet.
 pub(crate) const OVERHEAD: u32 = 50;
 /// The MTU of a tunnel over Ethernet and Wi-Fi.
@@ -50,9 +56,32 @@ pub struct LinkedContainer {
     /// Additional link-local addresses, which are not routed.
     #[serde(default)]
     pub link_local_ips: Vec<IpAddr>,
+    /// Its only clients, if it is closed to others.
+    #[serde(skip)]
+    pub gate: Option<Gate>,
+    /// Set for a task that follows Compose.
+    #[serde(skip)]
+    pub identity: Option<Identity>,
+}
+
+/// The address and names by which a Compose task knows itself.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Identity {
+    /// The IPv4 attachment that stands in for the one on the ingress network: published ports and
+    /// routes arrive there, and it is the default source address.
+    pub primary: Attachment,
+    /// Its service and slot.
+    pub replica: (ServiceId, Slot),
+    /// The names that it resolves to itself.
+    pub names: Vec<String>,
 }
 
 impl LinkedContainer {
+    /// Its attachment to the ingress network and the address that stands in for it, if one does.
+    pub(crate) fn redirection(&self) -> Option<(&Attachment, IpAddr)> {
+        Some((self.places.last()?, self.identity.as_ref()?.primary.ip))
+    }
+
     /// The requested MAC address, or one derived from the first IPv4 address as in Docker.
     pub fn hardware(&self) -> Option<[u8; 6]> {
         let first = self.places.iter().find_map(|place| ipv4(place.ip)).map(|ip| ip.octets());

@@ -151,7 +151,7 @@ async fn apply<'a>(
     // Add routes before the rules that use them, and remove them afterwards.
     kernel.tunnel.extend(plan).await?;
     kernel.secure.extend(plan).await?;
-    kernel.rules.apply(plan).await?;
+    kernel.rules.apply(plan.redirected()).await?;
     kernel.secure.trim(plan).await?;
     kernel.tunnel.trim(plan).await?;
     let forgotten = flows::forget(&kernel.flows, plan, before).await;

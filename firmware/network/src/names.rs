@@ -224,6 +224,9 @@ impl Sources {
                 return answer;
             }
             let map = Arc::clone(&self.map.borrow());
+            if let Some(answer) = asker.own_names.itself(&question, &asker, &map) {
+                return answer;
+            }
             let shared = asker.networks.iter().filter(|id| !asker.own_names.has(**id));
             answer(&question, &shared.copied().collect::<Vec<_>>(), &map)
         });

@@ -6,13 +6,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bramble_cluster::{
     AssignedDocument, AssignedTask, Assignment, CONTAINER_NAME_LABEL, Changes, ClusterState,
-    DesiredState, Digest, DocumentRevision, Feature, Generation, ImageReference, Labels, MountKind,
-    Node, NodeId, NodeState, OnPartition, Peer, PinnedSlots, Service, Slot, Task, TaskId, TaskSpec,
-    TaskState, TaskStatus, VolumeCopy, plain_options, template::SERVICE_LABELS,
+    DesiredState, Digest, DocumentRevision, Feature, Gate, Generation, ImageReference, Labels,
+    MountKind, Node, NodeId, NodeState, OnPartition, Peer, PinnedSlots, Service, Slot, Task,
+    TaskId, TaskSpec, TaskState, TaskStatus, VolumeCopy, plain_options, template::SERVICE_LABELS,
 };
 
 use crate::{
     allocator::addresses::{attachments, home_places},
+    network_map::compose_name,
     volumes::handover,
 };
 
@@ -77,6 +78,8 @@ pub fn detached_task(
         network_of: None,
         allows_slow_start: false,
         container_name: String::new(),
+        gate: None,
+        compose_name: String::new(),
     };
     (task, documents.collect())
 }
@@ -93,13 +96,15 @@ pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: N
         || before.registry_logins() != after.registry_logins()
         || before.volumes() != after.volumes()
         || before.stacks().keys().ne(after.stacks().keys())
-        || changes
-            .services
-            .iter()
-            .any(|change| change.alters(|it| (&it.spec.registry_login, &it.spec.labels)))
+        || changes.services.iter().any(|change| {
+            change.alters(|it| (&it.spec.registry_login, &it.spec.labels, it.is_gated))
+        })
         || changes.services.iter().any(|change| change.alters(pinned::inputs))
         || tasks.any(|task| {
-            task.node == Some(node) || needs_image(task) || handover::writes_to_share(after, task)
+            task.node == Some(node)
+                || needs_image(task)
+                || handover::writes_to_share(after, task)
+                || after.service(task.service).is_some_and(|service| service.is_gated)
         })
 }
 
@@ -211,12 +216,27 @@ fn assigned<'a>(task: &'a Task, images: &mut Images<'a>, has_compose_tasks: bool
         allows_slow_start: compose.is_some()
             || state.service(task.service).is_some_and(|service| service.is_gated),
         container_name: container_name.cloned().unwrap_or_default(),
+        gate: gate(state, task),
+        compose_name: compose.map(|spec| compose_name(state, spec)).unwrap_or_default(),
         service_labels: template_labels(state, task).cloned().unwrap_or_default(),
         volumes: volumes.unwrap_or_default(),
         attachments: attachments(state, task),
         home_places: home_places(state, task),
         registry_login: service.map(|it| state.login_for(&it.spec)).unwrap_or_default(),
     }
+}
+
+/// The gate travels with its task, so that no node can know of one without the other. It admits no
+/// address on the ingress network, which carries only published ports and routes.
+fn gate(state: &ClusterState, task: &Task) -> Option<Gate> {
+    let stack =
+        state.service(task.service).filter(|it| it.is_gated && task.is_alive())?.spec.stack();
+    let services = state.services().values().filter(|it| it.spec.stack() == stack);
+    let tasks = services.flat_map(|service| state.tasks_of(service.id));
+    let wanted = tasks.filter(|it| it.desired == DesiredState::Running && it.is_alive());
+    let ingress = state.ingress().map(|network| network.id);
+    let addresses = wanted.flat_map(|it| &it.addresses).filter(|it| Some(it.network) != ingress);
+    Some(Gate { peers: addresses.map(|address| address.ip).collect() })
 }
 
 /// The labels of a task's service, if one of its templates may use them.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bramble_cluster::{
     Access, Changes, Cluster, ClusterState, ContainerNetwork, DesiredState, Digest, Feature,
     Generation, Guest, MappedAuthority, MappedBoard, MappedEndpoint, MappedGuest, MappedNetwork,
-    MappedTask, NetworkId, NetworkMap, Node, NodeState, Service, Task, TaskState,
+    MappedTask, NetworkId, NetworkMap, Node, NodeState, Service, ServiceSpec, Task, TaskState,
     template::Context,
 };
 
@@ -63,7 +63,7 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
     let changes = Changes::between(before, after);
     let mapped = |it: &Service| {
         let labels = it.spec.task.container.hostname.contains("{{").then(|| it.spec.labels.clone());
-        (it.spec.name.clone(), endpoint(after, it), images(after, it), labels)
+        (it.spec.name.clone(), endpoint(after, it), images(after, it), labels, it.is_gated)
     };
     !changes.nodes.is_empty()
         || before.cluster() != after.cluster()
@@ -72,6 +72,7 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
         || before.guests() != after.guests()
         || before.images() != after.images()
         || before.volumes() != after.volumes()
+        || before.stacks().keys().ne(after.stacks().keys())
         || before.disks() != after.disks()
         || (after.is_ingress_enabled() && before.may_alter_proxy(after))
         || changes.services.iter().any(|change| change.alters(mapped))
@@ -105,12 +106,15 @@ fn place(state: &ClusterState, task: &Task) -> Option<MappedTask> {
     // The task status on a down node is stale.
     let is_there = node.status.state != NodeState::Down;
     let is_up = task.status.state == TaskState::Running || serves_unhealthy(state, task);
+    // A task on the host network has no gate of its own, so routes must not lead to it.
+    let is_closed =
+        task.addresses.is_empty() && state.service(task.service).is_some_and(|it| it.is_gated);
     (is_up && is_there).then(|| MappedTask {
         service: task.service,
         slot: task.slot,
         node: node.id,
         addresses: task.addresses.to_vec(),
-        is_serving: task.desired == DesiredState::Running,
+        is_serving: task.desired == DesiredState::Running && !is_closed,
         hostname: hostname(state, task, node),
     })
 }
@@ -156,6 +160,15 @@ fn authority(cluster: &Cluster) -> Option<MappedAuthority> {
     Some(MappedAuthority { digest: cluster.authority_digest()?, former })
 }
 
+/// See [`MappedEndpoint::compose_name`].
+pub(crate) fn compose_name(state: &ClusterState, spec: &ServiceSpec) -> String {
+    let stack =
+        spec.stack().filter(|_| state.follows_compose(spec) && state.supports(Feature::Updates));
+    let Some(stack) = stack else { return String::new() };
+    let key = spec.name.strip_prefix(stack).and_then(|rest| rest.strip_prefix('_'));
+    format!("{stack}-{}", key.unwrap_or(&spec.name))
+}
+
 /// A service's endpoint; `None` unless its tasks have their own network namespace.
 fn endpoint(state: &ClusterState, service: &Service) -> Option<MappedEndpoint> {
     let task = &service.spec.task;
@@ -173,6 +186,7 @@ fn endpoint(state: &ClusterState, service: &Service) -> Option<MappedEndpoint> {
         ports: service.endpoint.ports.clone(),
         names,
         has_affinity: service.spec.labels.get(AFFINITY_LABEL).is_some_and(|it| it == "client"),
+        compose_name: compose_name(state, &service.spec),
     };
     (endpoint != MappedEndpoint::default()).then_some(endpoint)
 }

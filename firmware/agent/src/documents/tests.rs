@@ -40,6 +40,8 @@ fn task(documents: Vec<DocumentFile>) -> AssignedTask {
         network_of: None,
         allows_slow_start: false,
         container_name: String::new(),
+        gate: None,
+        compose_name: String::new(),
         service_labels: Default::default(),
     }
 }

@@ -24,6 +24,8 @@ fn task(on_partition: OnPartition) -> AssignedTask {
         network_of: None,
         allows_slow_start: false,
         container_name: String::new(),
+        gate: None,
+        compose_name: String::new(),
         service_labels: Default::default(),
     }
 }

@@ -50,6 +50,8 @@ fn assignment(ids: &[TaskId]) -> Assignment {
         network_of: None,
         allows_slow_start: false,
         container_name: String::new(),
+        gate: None,
+        compose_name: String::new(),
         service_labels: Default::default(),
     };
     Assignment { tasks: ids.iter().map(task).collect(), ..Assignment::default() }

@@ -148,6 +148,8 @@ impl Board {
             network_of: None,
             allows_slow_start: false,
             container_name: String::new(),
+            gate: None,
+            compose_name: String::new(),
             service_labels: Default::default(),
         }
     }

@@ -73,6 +73,8 @@ pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
                 network_of,
                 allows_slow_start,
                 container_name,
+                gate,
+                compose_name,
             } = new;
             let is_fetching = status.state < TaskState::Starting;
             *id == old.id
@@ -81,6 +83,8 @@ pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
                 && *is_withheld == old.is_withheld
                 && *allows_slow_start == old.allows_slow_start
                 && *container_name == old.container_name
+                && *gate == old.gate
+                && *compose_name == old.compose_name
                 && (!is_fetching
                     || (*image_holders == old.image_holders
                         && *volumes == old.volumes

@@ -111,6 +111,17 @@ impl Ends {
         Ok(())
     }
 
+    /// Makes `primary` the source address of the ingress network's routes. A UDP server on all
+    /// addresses then replies from the one at which its requests arrive.
+    pub(super) async fn send_from(
+        &self,
+        primary: IpAddr,
+        ingress: &Attachment,
+    ) -> Result<(), Error> {
+        self.lead(&(ingress.subnet, primary)).await?;
+        self.lead(&(Subnet::new(primary, 0), primary)).await
+    }
+
     /// Assigns link-local addresses. They must come last: the kernel sends DNS queries from the
     /// interface's first IPv4 address.
     pub(super) async fn add_link_local(&self, ips: &[IpAddr]) -> Result<(), LinkError> {

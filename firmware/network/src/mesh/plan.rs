@@ -37,6 +37,10 @@ pub(super) struct Plan {
     pub(super) containers: BTreeSet<IpAddr>,
     /// The addresses of containers without egress.
     pub(super) kept_in: BTreeSet<IpAddr>,
+    /// The addresses of containers that are closed to clients.
+    pub(super) gated: BTreeSet<IpAddr>,
+    /// The primary address of each local Compose task, by its address on the ingress network.
+    pub(super) primaries: BTreeMap<IpAddr, IpAddr>,
     /// The other nodes' IPv6 LAN addresses.
     pub(super) homes: BTreeSet<Ipv6Addr>,
     /// The subnets of encrypted networks.
@@ -165,6 +169,7 @@ impl Plan {
             containers.flat_map(|it| &it.places).map(|place| place.ip).collect()
         };
         let own_subnets = own_subnets(containers);
+        let encrypted = map.networks.values().filter(|network| network.is_encrypted);
         let named = map.networks.values().filter(|network| !network.is_ingress);
         Self {
             own: Some(own),
@@ -187,15 +192,12 @@ impl Plan {
                 .collect(),
             subnets: all_subnets(map, me, &own_subnets),
             entrances: entrances(map, me, silent, usize::from(own.number), before),
+            primaries: primaries(containers),
+            gated: gated(containers),
             containers: ips(false),
             kept_in: ips(true),
             homes: homes(map, me),
-            encrypted: map
-                .networks
-                .values()
-                .filter(|network| network.is_encrypted)
-                .flat_map(|network| network.subnets.iter().copied())
-                .collect(),
+            encrypted: encrypted.flat_map(|network| &network.subnets).copied().collect(),
             secure: secure(map, me, containers),
             own_subnets,
             gateways: containers
@@ -217,11 +219,24 @@ impl Plan {
         self
     }
 
+    /// Sends connections for local Compose tasks to their primary addresses. This follows the
+    /// assignment of slots, in which all nodes must agree for session affinity.
+    pub(super) fn redirected(&self) -> Self {
+        let mut plan = self.clone();
+        for target in plan.entrances.values_mut().flat_map(|slots| &mut slots.targets) {
+            target.ip = *self.primaries.get(&target.ip).unwrap_or(&target.ip);
+        }
+        plan
+    }
+
     /// The addresses that new connections may be sent to.
     pub(super) fn targets(&self) -> BTreeSet<IpAddr> {
         let slots = self.entrances.values().flat_map(|slots| &slots.targets);
         let own = self.ports.iter().map(|port| port.target.0);
-        slots.map(|target| target.ip).chain(own).collect()
+        slots
+            .map(|target| *self.primaries.get(&target.ip).unwrap_or(&target.ip))
+            .chain(own)
+            .collect()
     }
 
     /// The published UDP ports that have a backend.
@@ -258,6 +273,16 @@ impl Plan {
         };
         self.subnets.iter().filter(|subnet| !is_secure(subnet)).copied().collect()
     }
+}
+
+fn primaries(containers: &LinkMap) -> BTreeMap<IpAddr, IpAddr> {
+    let redirections = containers.values().filter_map(LinkedContainer::redirection);
+    redirections.map(|(ingress, primary)| (ingress.ip, primary)).collect()
+}
+
+fn gated(containers: &LinkMap) -> BTreeSet<IpAddr> {
+    let gated = containers.values().filter(|container| container.gate.is_some());
+    gated.flat_map(|container| &container.places).map(|place| place.ip).collect()
 }
 
 /// The subnets of node-local networks that have a container.

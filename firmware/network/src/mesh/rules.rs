@@ -5,6 +5,7 @@
 
 mod board_ports;
 mod ipv6;
+mod primaries;
 mod resolved;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -29,7 +30,7 @@ use super::{
     KernelError, PORT, TUNNEL, explain,
     plan::{Board, Entrance, Plan, Slots, Target},
 };
-use crate::linked::{PREFIX, RESOLVER, RESOLVER_INSIDE};
+use crate::linked::{HAIRPIN, PREFIX, RESOLVER, RESOLVER_INSIDE};
 
 pub(super) const TABLE: &str = "bramble";
 /// A chain whose rules never change.
@@ -66,14 +67,17 @@ impl Rules {
     }
 
     /// Applies the plan, sending only differences. Reads nothing if only tasks have changed.
-    pub(super) async fn apply(&mut self, plan: &Plan) -> Result<(), KernelError> {
+    pub(super) async fn apply(&mut self, next: Plan) -> Result<(), KernelError> {
+        let plan = &next;
         match (plan.own, self.known.take()) {
             (None, _) => {
                 let nothing = NftablesConfig::new().absent_table(TABLE, Family::Inet);
                 self.change(nothing.diff(&self.kernel).await).await?;
             }
             (Some(_), Some(known)) if without_tasks(&known) == without_tasks(plan) => {
-                if (&known.containers, &known.kept_in) != (&plan.containers, &plan.kept_in) {
+                if (&known.containers, &known.kept_in) != (&plan.containers, &plan.kept_in)
+                    || known.primaries != plan.primaries
+                {
                     let of = |plan| {
                         NftablesConfig::new().table(TABLE, Family::Inet, |it| sets(it, plan))
                     };
@@ -86,7 +90,7 @@ impl Rules {
                 self.change(table(plan, own, known.as_ref()).diff(&self.kernel).await).await?;
             }
         }
-        self.known = Some(plan.clone());
+        self.known = Some(next);
         Ok(())
     }
 
@@ -135,6 +139,7 @@ fn without_tasks(plan: &Plan) -> Plan {
     plan.routes.clear();
     plan.containers.clear();
     plan.kept_in.clear();
+    plan.primaries.clear();
     plan.entrances.values_mut().for_each(|slots| slots.targets.clear());
     plan
 }
@@ -146,7 +151,7 @@ fn table(plan: &Plan, own: Board, known: Option<&Plan>) -> NftablesConfig {
         let table = remember_boards(table);
         let table = balance(table, plan, known);
         let table = rewrite_sources(table, plan, own);
-        let table = forward(table, plan);
+        let table = primaries::extend(forward(table, plan), own);
         if plan.has_ipv6() { ipv6::extend(table, own) } else { table }
     })
 }
@@ -157,7 +162,7 @@ fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
     let pair = |ip: &IpAddr| Some(SetElement::concat([ipv4(ip)?, ipv4(ip)?]));
     let both = SetKeyType::Concat(vec![SetKeyType::Ipv4Addr, SetKeyType::Ipv4Addr]);
     let table = if plan.has_ipv6() { ipv6::sets(table, plan) } else { table };
-    table
+    primaries::sets(table, plan)
         .set("cluster", |set| set.interval().elements(subnets))
         .set("boards", |set| set.elements(others))
         .set("themselves", |set| {
@@ -394,6 +399,12 @@ fn rewrite_sources(table: DeclaredTableBuilder, plan: &Plan, own: Board) -> Decl
     let loopback = Ipv4Addr::new(127, 0, 0, 0);
     let pair = [PacketField::Ip4Saddr, PacketField::Ip4Daddr];
     let mut table = table.chain("outgoing", |chain| chain.base(after));
+    for ip in &plan.gated {
+        table = table.rule("outgoing", |it| match ip.is_ipv4() {
+            true => it.match_saddr(*ip, 32).match_daddr(*ip, 32).snat(HAIRPIN.0, None),
+            false => it.match_saddr(*ip, 128).match_daddr(*ip, 128).snat_v6(HAIRPIN.1, None),
+        });
+    }
     // Other nodes have no routes to node-local networks.
     for subnet in plan.own_subnets.iter().filter(|subnet| subnet.is_ipv4()) {
         let (first, prefix) = (subnet.first(), subnet.prefix());

@@ -8,6 +8,7 @@
 //! | `tasks.web` | its tasks |
 //! | `web.2`, `web.2.ID` | the task in its second slot |
 //! | `shop`, or an alias of it | a standalone container |
+//! | `app-web-2` | the second replica of `web` in the Compose project `app` |
 //! | a task's host name | that task, unless the name has one of the meanings above |
 //! | each with `.NETWORK` | the same, on that network alone |
 
@@ -124,6 +125,26 @@ fn addresses(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpA
     let mut dots = name.rmatch_indices('.').take(2);
     dots.find_map(|(dot, _)| task_addresses(&name[..dot], &name[dot + 1..], network, map))
         .or_else(|| guests(name, network, map))
+        .or_else(|| compose_replica(name, network, map))
+}
+
+/// Resolves `PROJECT-SERVICE-NUMBER`.
+fn compose_replica(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpAddr>> {
+    let (name, slot) = name.rsplit_once('-').filter(|(name, _)| !name.is_empty())?;
+    let mut named =
+        map.endpoints.iter().filter(|(_, it)| it.compose_name.eq_ignore_ascii_case(name));
+    named.find_map(|(id, _)| task_addresses(map.services.get(id)?, slot, network, map))
+}
+
+/// Whether a service name or alias leads to any replica but this one.
+pub(super) fn is_shared(
+    name: &str,
+    network: NetworkId,
+    replica: (ServiceId, Slot),
+    map: &NetworkMap,
+) -> bool {
+    let mut all = services(name, network, map).into_iter().flat_map(|id| tasks(id, network, map));
+    all.any(|(_, task, _)| task.is_serving && (task.service, task.slot) != replica)
 }
 
 /// The addresses of the standalone containers with this name on a network. Several may share it.

@@ -1,22 +1,26 @@
-//! DNS names on node-local networks.
+//! DNS names that the map does not have: those on node-local networks, and a Compose task's own.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
 };
 
-use bramble_cluster::{NetworkId, Subnet};
+use bramble_cluster::{ContainerId, NetworkId, NetworkMap, Subnet};
 use domain::base::iana::Rtype;
 
 use super::{
     Asker,
-    answer::{Answer, Question, Record, is_wanted, reversed},
+    answer::{Answer, Question, Record, is_shared, is_wanted, reversed},
 };
-use crate::linked::LinkMap;
+use crate::linked::{Identity, LinkMap};
 
-/// The container names on each node-local network.
+/// The container names on each node-local network, and those of Compose tasks for themselves.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct OwnNames(BTreeMap<NetworkId, Network>);
+pub struct OwnNames {
+    networks: BTreeMap<NetworkId, Network>,
+    /// Each with its addresses on the primary network.
+    identities: BTreeMap<ContainerId, (Identity, Vec<IpAddr>)>,
+}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Network {
@@ -50,18 +54,40 @@ impl OwnNames {
                 }
             }
         }
-        Self(networks)
+        let identities = containers.iter().filter_map(|(id, container)| {
+            let identity = container.identity.clone()?;
+            let places =
+                container.places.iter().filter(|it| it.network == identity.primary.network);
+            let ips = places.map(|place| place.ip).collect();
+            Some((*id, (identity, ips)))
+        });
+        Self { networks, identities: identities.collect() }
+    }
+
+    /// Answers a Compose task that asks for its own name, unless other replicas serve under it.
+    /// It can neither bind a virtual IP nor reach itself there before it is healthy.
+    pub(super) fn itself(
+        &self,
+        question: &Question,
+        asker: &Asker,
+        map: &NetworkMap,
+    ) -> Option<Answer> {
+        let (identity, ips) = self.identities.get(&asker.container)?;
+        let name = identity.names.iter().find(|it| it.eq_ignore_ascii_case(&question.name))?;
+        let wanted = ips.iter().copied().filter(|ip| is_wanted(question.kind, *ip));
+        (!is_shared(name, identity.primary.network, identity.replica, map))
+            .then(|| Answer::Known(wanted.map(Record::Address).collect()))
     }
 
     /// Whether a network is node-local.
     pub(super) fn has(&self, network: NetworkId) -> bool {
-        self.0.contains_key(&network)
+        self.networks.contains_key(&network)
     }
 
     /// Answers a container's question. Returns `None` if the lookup should continue elsewhere.
     pub(super) fn answer(&self, question: &Question, asker: &Asker) -> Option<Answer> {
         let mut name = question.name.to_ascii_lowercase();
-        let own = || asker.networks.iter().filter_map(|id| self.0.get(id));
+        let own = || asker.networks.iter().filter_map(|id| self.networks.get(id));
         if let Some(ip) = reversed(&name) {
             let network = own().find(|network| network.subnets.iter().any(|it| it.contains(ip)))?;
             let Some(name) = network.names.get(&ip) else { return Some(Answer::Nobody) };

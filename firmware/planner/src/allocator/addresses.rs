@@ -55,6 +55,8 @@ pub(crate) struct Addresses<'a> {
     full: BTreeSet<Subnet>,
     /// The fixed addresses of all services, which nothing else may get.
     fixed: OnceCell<BTreeSet<IpAddr>>,
+    /// The addresses that gated tasks have had. They come last: a stale gate still admits them.
+    gated: OnceCell<BTreeSet<Address>>,
 }
 
 /// The error of a task that waits only for its fixed address.
@@ -70,6 +72,7 @@ impl<'a> Addresses<'a> {
             taken: BTreeSet::new(),
             full: BTreeSet::new(),
             fixed: OnceCell::new(),
+            gated: OnceCell::new(),
         }
     }
 
@@ -143,6 +146,11 @@ impl<'a> Addresses<'a> {
                 .copied()
                 .collect()
         });
+        let gated = self.gated.get_or_init(|| {
+            let services = self.state.services().values().filter(|it| it.is_gated);
+            let tasks = services.flat_map(|it| self.state.tasks_of(it.id));
+            tasks.flat_map(|task| &task.addresses).copied().collect()
+        });
         let take = |address: &Address| {
             subnet.place(address.ip).is_some_and(|place| place >= first)
                 && Some(address.ip) != last
@@ -158,7 +166,9 @@ impl<'a> Addresses<'a> {
         let start = seed.start(size, !is_home && !network.spec.is_ingress);
         let places = (0..size.min(LOOKS)).map(|step| (start + step) % size);
         let ips = places.filter_map(|place| range.address(place));
-        let found = ips.map(|ip| Address { network: network.id, ip }).find(take);
+        let all = ips.map(|ip| Address { network: network.id, ip });
+        let reused = all.clone().filter(|it| gated.contains(it));
+        let found = all.filter(|it| !gated.contains(it)).chain(reused).find(take);
         if found.is_none() {
             self.full.insert(subnet);
         }

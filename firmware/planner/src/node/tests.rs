@@ -49,6 +49,8 @@ fn order(number: u128, desired: DesiredState, state: TaskState) -> AssignedTask 
         network_of: None,
         allows_slow_start: false,
         container_name: String::new(),
+        gate: None,
+        compose_name: String::new(),
         service_labels: Default::default(),
     }
 }
