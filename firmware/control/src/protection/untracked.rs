@@ -54,7 +54,7 @@ pub async fn report(control: &Control, mut paths: BTreeSet<String>) -> Report {
 /// What is known about an application's data outside the catalog. The worst is last.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Finding {
-    /// A node that may have some did not answer.
+    /// A node that may have some did not respond.
     Unknown,
     /// One node has some.
     Unsaved,
@@ -78,7 +78,7 @@ pub(super) async fn losses(control: &Control) -> BTreeMap<String, (Finding, Stri
                 Some((
                     Finding::Unknown,
                     format!(
-                        "{host} did not answer, and may have data of {} without a backup",
+                        "{host} did not respond, and may have data of {} without a backup",
                         service.spec.name
                     ),
                 ))

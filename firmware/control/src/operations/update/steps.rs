@@ -70,7 +70,10 @@ pub(crate) async fn try_version(control: &Arc<Control>, operation: &Operation) -
 pub(crate) async fn revert(control: &Arc<Control>, operation: &Operation) -> Outcome {
     let work = &operation.update().cloned().unwrap_or_default();
     let concerns = match retry(|| inspect(control, operation).boxed()).await {
-        Ok(concerns) if concerns.is_empty() || work.has_consent => concerns,
+        // A concern becomes the update's risk, so that the displaced files of all volumes are kept.
+        Ok(concerns) if concerns.is_empty() || (work.has_consent && work.risk.is_some()) => {
+            concerns
+        }
         Ok(concerns) => return failure(concerns.join("; ")),
         Err(error) => return failure(format!("its checkpoint is unusable: {error}")),
     };
@@ -100,6 +103,11 @@ pub(crate) async fn act(
         }
         PartAction::Clean => PartJob::Clean { keeps_displaced: work.risk.is_some() },
     };
+    let first = work.parts[index].node;
+    if action == PartAction::Clean && first != node && is_up(&control.cluster.state(), first) {
+        // A volume that was converted since has left its checkpoint there. Otherwise this fails.
+        let _ = Job::of_part(work, index, job).run_on(control, first).await;
+    }
     match Job::of_part(work, index, job).run_on(control, node).await {
         Ok(Answer { copy, notes, .. }) => Ok(JobOutput { copy, notes }),
         Err(error) => Err(JobFailure {
@@ -142,7 +150,7 @@ async fn pull_and_probe(control: &Arc<Control>, work: &Update) -> Result<Baselin
     let state = control.cluster.state();
     match observe(control, &state, work).await {
         Observation { is_incomplete: true, .. } => {
-            Err(ControlError::Unavailable("a node of the stack does not answer".to_owned()))
+            Err(ControlError::Unavailable("a node of the stack did not respond".to_owned()))
         }
         observed => Ok(baseline(&state, &deployment.name, &observed)),
     }
