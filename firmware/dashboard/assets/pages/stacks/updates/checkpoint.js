@@ -41,6 +41,6 @@ export function CheckpointCard({ name, epoch }) {
         kept.Revision && ['Revision', kept.Revision],
         ['Volumes', kept.Volumes.join(', ')],
       ]} />`
-      : html`<p class="muted">No checkpoint. An update keeps the previous images and data for a week.</p>`)}<//>
+      : html`<p class="muted">No checkpoint of a finished update. It is kept for a week.</p>`)}<//>
   <//>`;
 }
