@@ -178,7 +178,7 @@ fn during_trial(home: &Home, checks: impl FnOnce()) -> String {
     }
     let (project, is_over) = (&home.project, AtomicBool::new(false));
     // A fixed address is reachable on its node before the task is in any map.
-    let ask = "while :; do timeout 1 wget -qO- 172.30.0.5:8000; usleep 20000; done";
+    let ask = "while :; do timeout 1 wget -qO- 172.30.0.5:8000 && echo; usleep 20000; done";
     project.lab.docker(
         2,
         &["run", "-d", "--name", "eager", "--network", "shared", "busybox", "sh", "-c", ask],
