@@ -83,7 +83,7 @@ async fn deploy(
         })?,
         prunes: parameters.flag("prune"),
         is_dry_run: parameters.flag("dry-run"),
-        credentials: credentials::of_stack(&headers)?,
+        credentials: credentials::of_request(&headers),
         base: base(&parameters)?,
         base_time: parameters.get("base-time").map(str::to_owned),
     };
@@ -106,7 +106,7 @@ async fn submit<const IS_CHECK: bool>(
 ) -> Result<Json<Accepted>, ApiError> {
     // Secrets and configs are in the request twice: as objects and as files.
     let request = body::read(body::json_within(3 * BYTES, &headers, body).await?)?;
-    let options = (IS_CHECK, credentials::of_stack(&headers)?);
+    let options = (IS_CHECK, credentials::of_request(&headers));
     Ok(Json(transaction::submit(&control, &name, &request, options).await?))
 }
 
@@ -219,8 +219,8 @@ async fn plan_layout(
     Path(stack): Path<String>,
     headers: HeaderMap,
     JsonBody(request): JsonBody<LayoutRequest>,
-) -> Result<Json<Layout>, ApiError> {
-    Ok(Json(layout::plan(&control, stack, request, credentials::of_stack(&headers)?).await))
+) -> Json<Layout> {
+    Json(layout::plan(&control, stack, request, credentials::of_request(&headers)).await)
 }
 
 async fn skipped_files(

@@ -159,7 +159,6 @@ fn a_requests_login_stays_with_its_registry_and_a_new_password_replaces_it() {
         let header = format!("X-Registry-Auth:$(echo '{login}' | basenc --base64url -w0)");
         format!("{CURL} -H {header} -d @request.json localhost/bramble/stacks/app")
     };
-    project.refused(&deploy(""), "must name its registry");
     project.run(&deploy(&one.address));
     project.await_output("bramble exec app_web busybox cat /version", "old");
     project.await_output("bramble exec app_db busybox cat /version", "db");

@@ -32,17 +32,6 @@ pub(crate) fn of_request(headers: &HeaderMap) -> Option<Credentials> {
     read::<Credentials>(headers, &REGISTRY_AUTH).filter(|it| !it.is_nobody())
 }
 
-/// The credentials of a request about a stack, whose images may come from several registries.
-pub(crate) fn of_stack(headers: &HeaderMap) -> Result<Option<Credentials>, ControlError> {
-    match of_request(headers) {
-        Some(credentials) if credentials.server_address.is_empty() => {
-            let message = "X-Registry-Auth must name its registry in `serveraddress` for a stack";
-            Err(ControlError::BadRequest(message.to_owned()))
-        }
-        credentials => Ok(credentials),
-    }
-}
-
 /// The credentials for all registries that a build request carries.
 pub(crate) fn logins(headers: &HeaderMap) -> Logins {
     let configs: Option<BTreeMap<String, Credentials>> = read(headers, &REGISTRY_CONFIG);

@@ -53,7 +53,7 @@ async fn submit<const IS_PLAN: bool>(
     body: Body,
 ) -> Result<Json<UpdatePlan>, ApiError> {
     let request = body::read(body::json_within(3 * BYTES, &headers, body).await?)?;
-    let options = (IS_PLAN, credentials::of_stack(&headers)?);
+    let options = (IS_PLAN, credentials::of_request(&headers));
     Ok(Json(trial::submit(&control, &name, &request, options).await?))
 }
 

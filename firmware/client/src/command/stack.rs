@@ -145,6 +145,8 @@ pub struct Deploy {
     #[arg(long)]
     rollback: bool,
     #[command(flatten)]
+    auth: super::registry::RegistryAuth,
+    #[command(flatten)]
     wait: WaitOptions,
 }
 
@@ -233,6 +235,8 @@ impl Deploy {
         disk: &Disk,
         is_again: bool,
     ) -> Result<Deployment> {
+        let specs = wanted.services.iter().map(|service| &service.task_template.container_spec);
+        self.auth.store(client, &Vec::from_iter(specs.map(|spec| spec.image.as_str()))).await?;
         let builds = needed_builds(client, &mut wanted, self.build).await;
         build_images(client, (&wanted, disk), &builds, self.prune, self.wait.quiet).await?;
         let (ref wanted, images) = prepare(client, wanted, disk).await?;
