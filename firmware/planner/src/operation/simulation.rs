@@ -2,6 +2,7 @@
 //! faults. The planners and `apply` are the real ones; disks and jobs are simulated.
 
 mod rollback;
+mod update;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -97,8 +98,7 @@ fn copy(node: NodeId, name: &str) -> VolumeCopy {
 }
 
 impl Simulation {
-    /// With `is_lost`, the database's node is down when the restore starts.
-    fn start(is_lost: bool) -> Self {
+    fn deployed() -> Self {
         let mut world = World::new(3);
         for mut node in (1..=3).map(admission) {
             node.description.understands = Vocabulary::own().clone();
@@ -111,6 +111,12 @@ impl Simulation {
             this.world.create(service(name, Some(volume)));
         }
         (0..3).for_each(|_| this.pass(2));
+        this
+    }
+
+    /// With `is_lost`, the database's node is down when the restore starts.
+    fn start(is_lost: bool) -> Self {
+        let mut this = Self::deployed();
         if is_lost {
             this.take_down(2, u64::MAX);
         }
@@ -251,6 +257,27 @@ impl Simulation {
                 None
             }
         };
+        self.conclude(&operation, outcome, fault);
+        for (part, action) in self.late_jobs.clone() {
+            self.do_job(part, action);
+        }
+        // Tasks stop only while the operation waits, but start at the first chance.
+        if self.operation().phase != Phase::Stopping {
+            self.pass(0);
+        }
+        if self.is_serving() {
+            assert_eq!(self.visible().len().max(1), 1, "the application runs on mixed data");
+            self.has_served_restored |= self.visible().contains(&Data::Restored);
+        }
+    }
+
+    /// Records the outcome of a step, unless the fault prevents that.
+    fn conclude(
+        &mut self,
+        operation: &Operation,
+        outcome: Option<(OperationStep, Vec<String>)>,
+        fault: Option<Fault>,
+    ) {
         match fault {
             Some(Fault::LeaderCrashes) => {
                 self.world.state = snapshot::decode(&snapshot::encode(&self.world.state)).unwrap()
@@ -283,17 +310,6 @@ impl Simulation {
                     }));
                 }
             }
-        }
-        for (part, action) in self.late_jobs.clone() {
-            self.do_job(part, action);
-        }
-        // Tasks stop only while the operation waits, but start at the first chance.
-        if self.operation().phase != Phase::Stopping {
-            self.pass(0);
-        }
-        if self.is_serving() {
-            assert_eq!(self.visible().len().max(1), 1, "the application runs on mixed data");
-            self.has_served_restored |= self.visible().contains(&Data::Restored);
         }
     }
 
