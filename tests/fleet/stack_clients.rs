@@ -60,11 +60,6 @@ const TRIAL: &str = "services:
     networks: [shared]
     healthcheck: {test: wget -qO- web:8000 | grep $V, interval: 500ms, retries: 1000}
     deploy: {placement: {constraints: [node.hostname==board1]}}
-  node:
-    image: app
-    environment: {APP: node-$V, PORT: 8001}
-    network_mode: host
-    labels: {bramble.ingress: 'node.local:8001'}
 networks: {shared: {external: true}, second: {external: true}}
 volumes: {data: {}}";
 
@@ -159,7 +154,7 @@ fn fetches() -> impl Iterator<Item = String> {
 }
 
 fn await_open(home: &Home, page: &str) {
-    for url in ["http://node:3000", "http://web.local", "http://node.local"] {
+    for url in ["http://node:3000", "http://web.local"] {
         home.await_page(1, url, page);
         home.await_page(2, url, page);
     }
@@ -188,7 +183,7 @@ fn during_trial(home: &Home, checks: impl FnOnce()) -> String {
         let _end = SetOnDrop(&is_over);
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
-                for url in ["http://node:3000", "http://web.local", "http://node.local"] {
+                for url in ["http://node:3000", "http://web.local"] {
                     assert!(!home.get(1, url, &["-m", "0.3"]).contains("new for"), "{url} leaks");
                     thread::sleep(Duration::from_millis(50));
                 }
@@ -227,10 +222,8 @@ fn a_trial_admits_only_its_own_stack_until_it_is_accepted() {
         server = Some(udp_socket(&home.namespace(2, "new"), "0.0.0.0:53"));
         for node in [1, 2] {
             assert_ports_refuse(&home, node);
-            for url in ["http://web.local", "http://node.local"] {
-                let answer = home.get(node, url, &["-i"]);
-                assert!(answer.contains("Retry-After: 30") && answer.contains("[503]"), "{answer}");
-            }
+            let answer = home.get(node, "http://web.local", &["-i"]);
+            assert!(answer.contains("Retry-After: 30") && answer.contains("[503]"), "{answer}");
         }
         assert!(home.get(2, "http://node:3001", &["-v"]).contains("Connection refused"));
         for fetch in fetches() {
@@ -259,6 +252,25 @@ fn a_trial_admits_only_its_own_stack_until_it_is_accepted() {
 
 mod extended {
     use super::{assert_ports_refuse, await_trial, before_trial, during_trial};
+
+    #[test]
+    fn a_host_network_service_reaches_its_companion_while_its_route_is_closed() {
+        let home = super::Home::new(1);
+        let compose = "services:
+  db: {image: app, environment: {APP: $V}, volumes: [./data:/data], ports: ['3000:8000']}
+  hub:
+    image: app
+    environment: {APP: $V, PORT: 8001}
+    network_mode: host
+    labels: {bramble.ingress: 'hub.local:8001'}";
+        home.project.write("hub/compose.yaml", compose);
+        home.project.run("V=old bramble stack deploy -c hub/compose.yaml app");
+        home.await_page(1, "http://hub.local", "old for");
+        home.project
+            .run("V=new bramble stack update app -c hub/compose.yaml --yes --detach --monitor 10m");
+        home.project.await_output("bramble exec app_hub wget -qO- 127.0.0.1:3000", "new for");
+        assert!(home.get(1, "http://hub.local", &[]).contains("[503]"));
+    }
 
     #[test]
     fn a_trial_stays_closed_without_a_quorum_and_after_a_reboot() {

@@ -6,9 +6,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bramble_cluster::{
     AssignedDocument, AssignedTask, Assignment, CONTAINER_NAME_LABEL, Changes, ClusterState,
-    DesiredState, Digest, DocumentRevision, Feature, Gate, Generation, ImageReference, Labels,
-    MountKind, Node, NodeId, NodeState, OnPartition, Peer, PinnedSlots, Service, Slot, Task,
-    TaskId, TaskSpec, TaskState, TaskStatus, VolumeCopy, plain_options, template::SERVICE_LABELS,
+    ContainerNetwork, DesiredState, Digest, DocumentRevision, Feature, Gate, Generation,
+    ImageReference, Labels, MountKind, Node, NodeId, NodeState, OnPartition, Peer, PinnedSlots,
+    Service, Slot, Task, TaskId, TaskSpec, TaskState, TaskStatus, VolumeCopy, plain_options,
+    template::SERVICE_LABELS,
 };
 
 use crate::{
@@ -97,7 +98,9 @@ pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: N
         || before.volumes() != after.volumes()
         || before.stacks().keys().ne(after.stacks().keys())
         || changes.services.iter().any(|change| {
-            change.alters(|it| (&it.spec.registry_login, &it.spec.labels, it.is_gated))
+            change.alters(|it| {
+                (&it.spec.registry_login, &it.spec.labels, it.is_gated.then_some(it.version))
+            })
         })
         || changes.services.iter().any(|change| change.alters(pinned::inputs))
         || tasks.any(|task| {
@@ -229,10 +232,16 @@ fn assigned<'a>(task: &'a Task, images: &mut Images<'a>, has_compose_tasks: bool
 /// The gate travels with its task, so that no node can know of one without the other. It admits no
 /// address on the ingress network, which carries only published ports and routes.
 fn gate(state: &ClusterState, task: &Task) -> Option<Gate> {
-    let stack =
-        state.service(task.service).filter(|it| it.is_gated && task.is_alive())?.spec.stack();
-    let services = state.services().values().filter(|it| it.spec.stack() == stack);
-    let tasks = services.flat_map(|service| state.tasks_of(service.id));
+    let own = &state.service(task.service).filter(|it| it.is_gated && task.is_alive())?.spec;
+    let services = Vec::from_iter(state.services_of(own.stack()?));
+    // A service on the host network reaches its companions at their published ports. Such a stack
+    // is never rolled back without consent.
+    if !own.endpoint.ports.is_empty()
+        && services.iter().any(|it| it.spec.task.network() == ContainerNetwork::Board)
+    {
+        return None;
+    }
+    let tasks = services.iter().flat_map(|service| state.tasks_of(service.id));
     let wanted = tasks.filter(|it| it.desired == DesiredState::Running && it.is_alive());
     let ingress = state.ingress().map(|network| network.id);
     let addresses = wanted.flat_map(|it| &it.addresses).filter(|it| Some(it.network) != ingress);
