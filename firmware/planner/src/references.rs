@@ -87,7 +87,6 @@ impl References {
             .filter(|update| !update.change.objects.is_empty())
         {
             found.programs.extend(&update.previous_images);
-            found.volumes.extend(update.parts.iter().map(|part| part.name.clone()));
             let services =
                 update.change.deployment.iter().flat_map(|deployment| &deployment.services);
             services.for_each(|(_, spec)| found.add_spec(spec));
@@ -102,13 +101,13 @@ impl References {
         if let Some(rollback) = operation.active_rollback() {
             self.add_revision(&rollback.objects);
         }
+        self.volumes.extend(operation.parts().iter().map(|part| part.name.clone()));
         let Some(restore) = operation.restore() else { return };
         restore.repository.iter().for_each(|restic| self.add_image(restic.image_name()));
         for (_, spec) in restore.deployment.iter().flat_map(|deployment| &deployment.services) {
             self.add_spec(spec);
         }
         for part in &restore.parts {
-            self.volumes.insert(part.name.clone());
             if let RestoreSource::Stored { location, .. } = &part.source {
                 self.add_location(location);
             }
