@@ -63,6 +63,7 @@ pub mod rehearsal;
 pub mod restart;
 pub mod revision;
 pub mod timing;
+pub mod updates;
 pub mod volumes;
 pub mod why;
 
