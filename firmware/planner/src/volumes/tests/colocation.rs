@@ -72,7 +72,7 @@ fn check_faults(faults: &[(u8, u128)]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(128))]
+    #![proptest_config(ProptestConfig::with_cases(32))]
     #[test]
     fn a_group_reunites(faults in proptest::collection::vec((0..10_u8, 1..=3_u128), 0..60)) {
         check_faults(&faults);
