@@ -44,7 +44,7 @@ fn edits_never_run_two_servers() {
 #[test]
 fn prunes_keep_backups_and_the_data_of_a_rollback() {
     play(
-        "deploy backup-volumes remove-database prune rollback remove-stack prune \
+        "deploy update bad-update backup-volumes remove-database prune rollback remove-stack prune \
          restore-database restore-uploads deploy refusals",
     );
 }

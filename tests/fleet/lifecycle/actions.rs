@@ -34,6 +34,8 @@ pub(super) const ACTIONS: &[Action] = &[
     interruptible("add-database", 8, deployments::add_database),
     interruptible("toggle-worker", 2, deployments::toggle_worker),
     interruptible("failed-deploy", 1, deployments::failed_deploy),
+    interruptible("update", 3, deployments::update),
+    interruptible("bad-update", 3, deployments::bad_update),
     interruptible("rollback", 5, deployments::rollback),
     interruptible("stop", 2, deployments::stop),
     interruptible("start", 12, deployments::start),

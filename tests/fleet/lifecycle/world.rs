@@ -28,7 +28,7 @@ use crate::{images, lab::Lab, offsite::site::Site};
 
 pub(super) const NODES: [u8; 3] = [1, 2, 3];
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/empty-repository.tar.zst");
-const RESTORE_PHASES: [&str; 4] = ["stopping", "loading", "switching", "finishing"];
+const PHASES: [&str; 6] = ["stopping", "loading", "trying", "undoing", "switching", "finishing"];
 /// The assumed duration of a command that has not run yet.
 const TYPICAL_DURATION: Duration = Duration::from_secs(2);
 
@@ -261,12 +261,14 @@ impl World {
         }
     }
 
-    /// Waits for a random moment of a command, and describes it. The critical phases of a restore
+    /// Waits for a random moment of a command, and describes it. The critical phases of an operation
     /// are too short to hit by time alone.
     fn wait_for_fault(&mut self, child: &mut Child) -> String {
-        if self.current.0.starts_with("restore") && self.random.percent(75) {
-            let phases = &RESTORE_PHASES[self.random.index(RESTORE_PHASES.len())..];
-            return self.until("the restore reaches a phase", || {
+        let has_phases =
+            self.current.0.starts_with("restore") || self.current.0.ends_with("update");
+        if has_phases && self.random.percent(75) {
+            let phases = &PHASES[self.random.index(PHASES.len())..];
+            return self.until("the operation reaches a phase", || {
                 if child.try_wait().unwrap().is_some() {
                     return Some("after the command".to_owned());
                 }

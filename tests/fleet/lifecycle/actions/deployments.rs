@@ -7,6 +7,8 @@ use crate::lifecycle::{
     world::{Effect, World},
 };
 
+const UPDATE: &str = "bramble stack update shop -c own/compose.yaml --yes --monitor 3s";
+
 pub(super) fn deploy(world: &mut World) -> Option<Effect> {
     (world.stack == Stack::Removed).then(|| {
         world.load_missing_images(&["postgres", "app"]);
@@ -61,6 +63,29 @@ pub(super) fn failed_deploy(world: &mut World) -> Option<Effect> {
         assert!(world.perform(line).may_be_undone, "a broken deployment succeeded");
     } else {
         world.refuse(line, "rolled back");
+    }
+    Some(world.unchanged())
+}
+
+pub(super) fn update(world: &mut World) -> Option<Effect> {
+    let revision = edited(world, world.stack.serving()?);
+    write(world, revision);
+    let effect = world.perform(UPDATE);
+    world.previous = world.stack.revision().filter(|_| !effect.may_be_undone);
+    Some(effect.leaves(Stack::Running(revision)))
+}
+
+/// The new version destroys the rows and files, accepts uploads for a moment, and exits.
+pub(super) fn bad_update(world: &mut World) -> Option<Effect> {
+    let mut file = edited(world, world.stack.serving()?).compose(world.layout);
+    let script = "psql -U postgres -c 'delete from photos'; rm /uploads/*; httpd -p 8000 -h /www; sleep 0.5; exit 1";
+    file["services"]["app"]["command"] = json!(["sh", "-c", script]);
+    world.site.project.write("own/compose.yaml", &file.to_string());
+    world.previous = None;
+    if world.has_fault() {
+        assert!(world.perform(UPDATE).may_be_undone, "a broken update succeeded");
+    } else {
+        world.refuse(UPDATE, "data were restored");
     }
     Some(world.unchanged())
 }
