@@ -11,7 +11,7 @@ use std::{
 use rustix::{
     fs::{
         AtFlags, CWD, FallocateFlags, SeekFrom, StatxTimestamp, Timespec, Timestamps, XattrFlags,
-        fallocate, getxattr, listxattr, removexattr, seek, setxattr, utimensat,
+        fallocate, getxattr, listxattr, listxattr_query, removexattr, seek, setxattr, utimensat,
     },
     io::Errno,
 };
@@ -110,7 +110,7 @@ pub(crate) fn copy_attributes(from: &File, to: &File) -> io::Result<()> {
 }
 
 fn attribute_names(path: &Path) -> io::Result<Vec<Vec<u8>>> {
-    if matches!(listxattr(path, &mut [0_u8; 0][..]), Ok(0) | Err(Errno::NOTSUP)) {
+    if matches!(listxattr_query(path), Ok(0) | Err(Errno::NOTSUP)) {
         return Ok(Vec::new());
     }
     let mut list = vec![0_u8; ATTRIBUTE_BYTES];
