@@ -87,12 +87,21 @@ fn a_newer_tag_is_listed_installed_and_stored_but_never_starts_without_its_data(
     );
     assert_eq!(project.run("$(find saved -name bramble-deploy.sh) --dry-run"), "");
 
+    compose(&project, &image, "data:/data");
+    project.refused("bramble stack deploy shop", "an update has replaced");
+
     assert!(project.run("bramble stack checkpoint shop").contains("shop_data"));
     project.refused("bramble stack rollback shop --with-data", "--yes");
     project.run(
         "bramble exec shop_app touch /data/new && bramble stack rollback shop --with-data --yes",
     );
     assert_eq!(project.run(&format!("{VERSION} && bramble exec shop_app ls /data")), "1.2.3\nold");
+    project.run("docker volume prune -f --filter all=true && ls ../1/data/volumes/shop_data.newer-*/data/new");
+    assert!(
+        project
+            .run("APP=1.10.0 bramble stack deploy shop --dry-run 2>&1")
+            .contains("was rolled back before")
+    );
 }
 
 #[test]
@@ -133,6 +142,23 @@ fn an_unattended_update_waits_keeps_the_major_version_and_is_not_repeated() {
 
 mod extended {
     use super::{Project, REPOSITORY, Registry, UPDATE, VERSION, build, compose, publish};
+
+    #[test]
+    fn an_update_does_not_claim_what_it_has_not_tried_or_restored() {
+        let project = Project::new(1);
+        let update = format!("{UPDATE} -c compose.yaml");
+        build(&project, "bad", "2", "CMD touch /added/half-migrated; exit 1");
+        compose(&project, "busybox", "data:/data");
+        project.run("bramble stack deploy shop");
+        compose(&project, "bad", "data:/data, other:/added");
+        project.refused(&format!("{update} --exclude /data"), "except for the excluded shop_data");
+        project.refused(&update, "still has the files of an earlier attempt");
+        project.run("bramble volume rm shop_other");
+        project.run(&format!("{update} --dry-run"));
+
+        project.run("docker service scale -d shop_app=0 && docker tag bad busybox");
+        project.refused(UPDATE, "has no replicas");
+    }
 
     #[test]
     fn a_stack_with_data_moves_to_a_compatible_tag_unattended() {

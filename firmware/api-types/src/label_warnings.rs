@@ -51,6 +51,7 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.pid", &[Service]),
     ("bramble.privileged", &[Service]),
     ("bramble.reload", &[Service]),
+    ("bramble.displaced-from", &[Volume]),
     ("bramble.restored-from", &[Volume]),
     ("bramble.schedule", &[Service]),
     ("bramble.subpath", &[Volume]),

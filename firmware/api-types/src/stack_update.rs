@@ -73,7 +73,7 @@ pub struct Checkpoint {
     pub revision: Option<u64>,
     /// The names of its volumes.
     pub volumes: Vec<String>,
-    /// Warnings for the user, in the plan of a rollback.
+    /// Warnings for the user.
     pub warnings: Vec<String>,
 }
 

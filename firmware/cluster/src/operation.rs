@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::restore::{BackupForm, Import, PartAction, Restore, RestorePart, RestoreSource};
 pub use self::rollback::Rollback;
-pub use self::update::{Baseline, CHECKPOINT_LIFETIME, Check, Update};
+pub use self::update::{Baseline, CHECKPOINT_LIFETIME, Check, DISPLACED_LABEL, Update};
 use crate::{
     ClusterState, OperationId, SCHEDULE_LABEL, ServiceSpec, StackDeployment, Timestamp, Version,
     VolumeCopy,
@@ -256,10 +256,7 @@ impl ClusterState {
     pub fn checkpoint_of(&self, stack: &str, now: Timestamp) -> Option<&Operation> {
         self.operations().filter(|operation| !operation.is_locking()).rfind(|operation| {
             operation.update().is_some_and(|update| {
-                update.change.stack == stack
-                    && update.kept_until > Some(now)
-                    && update.is_sealed()
-                    && !update.parts.is_empty()
+                update.change.stack == stack && update.kept_until > Some(now) && update.is_sealed()
             })
         })
     }

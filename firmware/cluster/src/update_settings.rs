@@ -19,6 +19,8 @@ pub struct UpdateSettings {
     pub seen: BTreeMap<Digest, Timestamp>,
     /// The available images that an unattended update has tried.
     pub tried: BTreeSet<Digest>,
+    /// The image names that updates have replaced, by service. Their data has been migrated.
+    pub replaced: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// A daily period, which may span midnight.

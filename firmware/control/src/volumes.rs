@@ -17,7 +17,7 @@ use bramble_api_types::{
     task::name_in_service,
     volume::{NewVolume, UsageData, Volume, VolumesPruned},
 };
-use bramble_cluster::{Labels, plain_options, replicated_size};
+use bramble_cluster::{Labels, operation::DISPLACED_LABEL, plain_options, replicated_size};
 use bramble_containers::{ANONYMOUS_LABEL, CreateVolumeError, VolumeError};
 use bramble_engine::Event;
 use bramble_planner::references::matches_volume;
@@ -135,6 +135,7 @@ pub async fn prune(control: &Control, filters: &Filters) -> Result<VolumesPruned
         let is_selected = !users.contains_key(&volume.name)
             && !matches_volume(&needed, &volume.name)
             && (are_all || volume.labels.contains_key(ANONYMOUS_LABEL))
+            && !volume.labels.contains_key(DISPLACED_LABEL)
             && filters.selects_labels(&volume.labels);
         if !is_selected
             || control.backups.is_stored_in(&volume, Search::Complete).await.unwrap_or(true)

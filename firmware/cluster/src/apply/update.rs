@@ -6,7 +6,9 @@ use super::Stamp;
 use crate::{
     Applied, ClusterState, Kind, OperationId, Outcome, Rejection, RevisionOutcome, Service, Stack,
     StackDeployment, UpdateSettings, UpdateState, limits,
-    operation::{CHECKPOINT_LIFETIME, Operation, OperationStep, PartAction, Phase, Update, Work},
+    operation::{
+        CHECKPOINT_LIFETIME, Operation, OperationStep, PartAction, Phase, RestorePart, Update, Work,
+    },
 };
 
 impl ClusterState {
@@ -72,9 +74,8 @@ impl ClusterState {
                 }
             }
             OperationStep::Revert(deployment) => {
-                if let Some(reason) = error {
-                    self.judge_revision(update, &RevisionOutcome::Failed(reason.clone()));
-                }
+                let reason = error.as_deref().unwrap_or("it was rolled back with its data");
+                self.judge_revision(update, &RevisionOutcome::Failed(reason.to_owned()));
                 match self.deploy_version(update, deployment, stamp) {
                     Ok(()) => *phase = Phase::Switching,
                     Err(rejection) => {
@@ -88,9 +89,12 @@ impl ClusterState {
                 self.change_services(update, |service| service.previous_spec = None);
                 // Files with clients' writes become volumes at once.
                 update.kept_until = update.risk.is_none().then(|| stamp.at + CHECKPOINT_LIFETIME);
-                *error = error
-                    .take()
-                    .map(|reason| format!("{reason}: the previous images and data were restored"));
+                *error = error.take().map(|reason| {
+                    format!(
+                        "{reason}: the previous images and data were restored{}",
+                        update.exceptions()
+                    )
+                });
                 *phase = Phase::Finishing;
             }
             OperationStep::Enter(next) => *phase = *next,
@@ -166,7 +170,11 @@ impl ClusterState {
     /// After this entry, clients are admitted and nothing is rolled back without consent.
     fn commit_update(&mut self, operation: &mut Operation, stamp: Stamp) {
         let Work::Update(update) = &mut operation.work else { return };
-        self.expire_updates(&update.change.stack, |_| true, stamp);
+        if update.parts.iter().any(RestorePart::is_copied) {
+            self.expire_updates(&update.change.stack, |_| true, stamp);
+            update.kept_until = Some(stamp.at + CHECKPOINT_LIFETIME);
+        }
+        self.record_replaced_images(update);
         self.judge_revision(update, &RevisionOutcome::Succeeded);
         self.change_services(update, |service| {
             // A service's own rollback would start the old image on migrated data.
@@ -180,8 +188,29 @@ impl ClusterState {
                 status.started_at = stamp.at;
             }
         });
-        update.kept_until = (!update.parts.is_empty()).then(|| stamp.at + CHECKPOINT_LIFETIME);
+
         (operation.phase, operation.error) = (Phase::Finishing, None);
+    }
+
+    fn record_replaced_images(&mut self, update: &Update) {
+        let name = &update.change.stack;
+        let Some(mut stack) = self.stacks.get(name).map(|stack| Stack::clone(stack)) else {
+            return;
+        };
+        for service in
+            self.services_of(name).filter(|service| service.spec_version >= update.change.watched)
+        {
+            let names = stack.updates.replaced.entry(service.spec.name.clone()).or_default();
+            names.extend(
+                service.previous_spec.iter().map(|old| old.task.container.image.name.clone()),
+            );
+            names.remove(&service.spec.task.container.image.name);
+        }
+        stack
+            .updates
+            .replaced
+            .retain(|service, names| !names.is_empty() && self.service_by_name(service).is_some());
+        self.stacks.insert(name.clone(), Arc::new(stack));
     }
 
     fn deploy_version(

@@ -18,11 +18,14 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{PartAction, RestorePart, Rollback};
+use super::{PartAction, RestorePart, RestoreSource, Rollback};
 use crate::{Content, Digest, OperationId, Timestamp};
 
 /// How long a checkpoint is kept.
 pub const CHECKPOINT_LIFETIME: Duration = Duration::from_secs(7 * 86_400);
+
+/// The label of a volume with the files that a rollback displaced. Its value names their volume.
+pub const DISPLACED_LABEL: &str = "bramble.displaced-from";
 
 /// The checks that each service passes, by its name.
 pub type Baseline = BTreeMap<String, BTreeSet<Check>>;
@@ -75,7 +78,32 @@ pub enum Check {
     Http(u16),
 }
 
+impl RestorePart {
+    /// Whether a checkpoint holds any of its files.
+    pub fn is_copied(&self) -> bool {
+        !matches!(&self.source, RestoreSource::Checkpoint(excluded) if excluded.contains(""))
+    }
+}
+
 impl Update {
+    /// A clause that names what a rollback leaves as it is; empty if it restores everything.
+    pub fn exceptions(&self) -> String {
+        let mut paths = Vec::new();
+        for part in &self.parts {
+            let RestoreSource::Checkpoint(excluded) = &part.source else { continue };
+            paths.extend(
+                excluded
+                    .iter()
+                    .map(|path| format!("{}/{path}", part.name).trim_end_matches('/').to_owned()),
+            );
+        }
+        if paths.is_empty() {
+            String::new()
+        } else {
+            format!(", except for the excluded {}", paths.join(", "))
+        }
+    }
+
     /// Whether the checkpoint is complete and unused.
     pub fn is_sealed(&self) -> bool {
         self.parts.iter().all(|part| part.done == Some(PartAction::Load))

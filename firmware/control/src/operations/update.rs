@@ -13,7 +13,7 @@ use bramble_api_types::{
     stack_update::{Checkpoint, TrialOptions, TrialPlan},
 };
 use bramble_cluster::{
-    ClusterState, Command, Feature, StackDeployment, UpdateSettings, limits,
+    ClusterState, Command, Feature, ServiceMode, StackDeployment, UpdateSettings, limits,
     operation::{Operation, OperationCommand, Rollback, Update},
 };
 use bramble_planner::operation::update::{Coverage, plan_rollback, resolve};
@@ -49,6 +49,19 @@ impl PlannedUpdate {
             return Err(ControlError::Conflict(format!("stack {name} is stopped: start it first")));
         }
         let after = state.after_deployment(&deployment).map_err(|refusal| refusal.2)?;
+        let changed = Vec::from_iter(
+            after.services_of(&name).filter(|service| service.spec_version > state.version()),
+        );
+        if let Some(first) = changed.first()
+            && changed
+                .iter()
+                .all(|service| service.spec.mode == ServiceMode::Replicated { replicas: 0 })
+        {
+            return Err(ControlError::Conflict(format!(
+                "service {} has no replicas, so its update cannot be tried: scale it up first",
+                first.spec.name
+            )));
+        }
         let settings = settings(&after, &name, options).map_err(ControlError::BadRequest)?;
         let coverage = Coverage::of(&state, &after, &name, &settings.excluded)
             .map_err(ControlError::Conflict)?;
@@ -91,12 +104,9 @@ impl PlannedUpdate {
 
 /// The checkpoint that a stack can return to.
 pub fn checkpoint(control: &Control, stack: &str) -> Option<Checkpoint> {
-    control
-        .cluster
-        .state()
-        .checkpoint_of(stack, (control.cluster.now)())
-        .and_then(Operation::update)
-        .map(describe)
+    let (state, now) = (control.cluster.state(), (control.cluster.now)());
+    let work = state.checkpoint_of(stack, now)?.update()?;
+    Some(describe(work, Vec::from_iter(plan_rollback(&state, stack, now).err())))
 }
 
 /// Checks that a stack can return to its checkpoint, and changes nothing.
@@ -152,17 +162,25 @@ async fn checked_rollback(
     let mut warnings = steps::inspect(control, &operation).await?;
     warnings.extend(rollback::plan_checkpoint(control, &work).await?.1);
     warnings.extend(sharers(&operation));
-    Ok((operation, Checkpoint { warnings, ..describe(&work) }))
+    Ok((operation, describe(&work, warnings)))
 }
 
-fn describe(work: &Update) -> Checkpoint {
+fn describe(work: &Update, mut warnings: Vec<String>) -> Checkpoint {
+    let exceptions = work.exceptions();
+    warnings
+        .extend((!exceptions.is_empty()).then(|| format!("it has the stack's data{exceptions}")));
     Checkpoint {
         id: work.checkpoint.to_string(),
         created_at: rfc3339(work.taken_at),
         expires_at: rfc3339(work.kept_until.unwrap_or_default()),
         revision: work.change.revision,
-        volumes: work.parts.iter().map(|part| part.name.clone()).collect(),
-        warnings: Vec::new(),
+        volumes: work
+            .parts
+            .iter()
+            .filter(|part| part.is_copied())
+            .map(|part| part.name.clone())
+            .collect(),
+        warnings,
     }
 }
 
@@ -170,7 +188,7 @@ fn sharers(operation: &Operation) -> impl Iterator<Item = String> {
     operation
         .services
         .iter()
-        .map(|name| format!("service {name} uses the same data, and is restarted too"))
+        .map(|name| format!("service {name} uses the same data: it is restarted too, and a rollback also takes back its writes"))
 }
 
 /// The stored settings with the request's choices. Names of volumes are stored, because a path in a

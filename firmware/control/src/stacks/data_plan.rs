@@ -34,6 +34,42 @@ pub(super) async fn warnings(
     changes.iter().filter_map(|change| inventory.describe(change)).collect()
 }
 
+/// Names each added mount whose volume has files from a version that is no longer deployed. A
+/// migration that was rolled back would find its earlier result there, and not run again.
+pub(super) async fn leftovers(
+    control: &Control,
+    state: &ClusterState,
+    deployment: &StackDeployment,
+) -> Vec<String> {
+    let mut found = Vec::new();
+    for (id, spec) in &deployment.services {
+        let is_leftover = |volume: &&Volume| {
+            state.services_using(volume).is_empty()
+                && volume.users.iter().any(|user| user.service == spec.name)
+        };
+        for (_, data) in data_of(state, *id, spec) {
+            if !data.mount.is_read_only && copies(state, &data.name).iter().any(is_leftover) {
+                found.push((&spec.name, &data.mount.target, data.name));
+            }
+        }
+    }
+    if found.is_empty() {
+        return Vec::new();
+    }
+    let inventory = Inventory {
+        state,
+        survey: Survey::take(control, &Query::default()).await,
+        is_rollback: false,
+    };
+    found.retain(|(_, _, name)| inventory.may_have_files(name));
+    let describe = |(service, target, name)| {
+        format!(
+            "{service}: {target} gets {name}, which still has the files of an earlier attempt or version: remove it first if they are outdated"
+        )
+    };
+    found.into_iter().map(describe).collect()
+}
+
 /// Refuses a rollback that would create one of its volumes again, and names unavailable ones.
 pub(super) async fn require_volumes(
     control: &Control,

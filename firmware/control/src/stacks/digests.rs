@@ -3,7 +3,7 @@
 use bramble_api_types::stack::{
     Layout, LayoutRequest, Outcome, PullPolicy, ResolveImage, Revision,
 };
-use bramble_cluster::{Digest, ImageName, Service};
+use bramble_cluster::{ClusterState, Digest, ImageName, Service};
 use bramble_compose::deploy::is_same_tag;
 use bramble_images::Credentials;
 
@@ -24,6 +24,9 @@ pub(super) async fn pin(
     for service in &mut request.services {
         let (name, image) = (&service.name, &mut service.task_template.container_spec.image);
         let policy = request.pull_policies.get(name).copied().unwrap_or_default();
+        if mode != Some(ResolveImage::Always) {
+            require_current(&state, stack, name, image).map_err(|reason| (name.clone(), reason))?;
+        }
         if policy == PullPolicy::Build || image.contains('@') {
             continue;
         }
@@ -51,6 +54,13 @@ pub(super) async fn pin(
                 ));
             }
         }
+        if deployed.is_none()
+            && rolled_back(&history, name).next().is_some()
+            && let Ok(next) = resolve::of(control, image, credentials.cloned()).await
+            && rolled_back(&history, name).any(|it| it == next.digest.to_string())
+        {
+            layout.warnings.push(format!("{name}: this version of {image} was rolled back before; only `bramble stack update` tries it on a checkpoint"));
+        }
         if let Some((digest, parsed)) = digest.zip(image.parse::<ImageName>().ok()) {
             // A name with a digest gets no default tag, and another name would restart the tasks.
             *image = format!("{}@{digest}", parsed.familiar());
@@ -58,6 +68,27 @@ pub(super) async fn pin(
         }
     }
     Ok(layout)
+}
+
+/// An update changes only the stored files, so the owner's own copy may name an earlier version.
+fn require_current(
+    state: &ClusterState,
+    stack: &str,
+    service: &str,
+    image: &str,
+) -> Result<(), String> {
+    let replaced = state.stacks().get(stack).and_then(|stack| stack.updates.replaced.get(service));
+    let Some((replaced, service)) = replaced.zip(state.service_by_name(service)) else {
+        return Ok(());
+    };
+    let (running, tag) =
+        (&service.spec.task.container.image.name, image.split('@').next().unwrap_or(image));
+    if is_same_tag(running, tag) || !replaced.iter().any(|old| is_same_tag(old, tag)) {
+        return Ok(());
+    }
+    Err(format!(
+        "an update has replaced {tag} with {running}, which may have migrated the data: change the file to {running}, run `bramble stack rollback {stack} --with-data`, or downgrade only the image with `--resolve-image always`"
+    ))
 }
 
 /// The digest for a tag; `None` to resolve it. `deployed` is the service, if it already has that tag.

@@ -61,15 +61,17 @@ pub fn plan_rollback(
     })?;
     for part in &earlier.parts {
         let volume = part.existing.and_then(|id| state.volumes().get(id));
-        let volume = volume.filter(|volume| {
-            !volume.is_superseded && (volume.node == part.node || volume.replication.is_some())
-        });
-        let Some(volume) = volume else {
+        let (name, host) = (&part.name, state.hostname(part.node));
+        let Some(volume) = volume.filter(|volume| !volume.is_superseded) else {
             return Err(format!(
-                "volume {} was moved, replaced or removed after the checkpoint: see `bramble stack backups {stack}`",
-                part.name
+                "volume {name} was replaced or removed after the checkpoint: see `bramble stack backups {stack}`"
             ));
         };
+        if volume.node != part.node && volume.replication.is_none() {
+            return Err(format!(
+                "the checkpoint of volume {name} has stayed on {host}: before a rollback, run `bramble volume move {name} {host}`"
+            ));
+        }
         coverage::require_usable(state, volume)?;
     }
     let risk = Some("clients have used the new version".to_owned());
@@ -121,7 +123,9 @@ fn finish(progress: &Progress<'_>, work: &Update) -> Next {
     match &operation.error {
         Some(_) => progress.finish_with(Vec::new()),
         None if work.checkpoint == operation.id => Next::enter(Phase::Finished),
-        None => progress
-            .finish_with(vec![format!("stack {stack} has the images and data of its checkpoint")]),
+        None => progress.finish_with(vec![format!(
+            "stack {stack} has the images and data of its checkpoint{}",
+            work.exceptions()
+        )]),
     }
 }

@@ -89,6 +89,9 @@ impl Update {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let (name, mut follower) = (&self.name, Follower::new(client)?);
         let mut request = self.request(follower.id.clone());
+        if request.tags.len() < self.tags.len() {
+            bail!("--tag names a service more than once");
+        }
         let (contents, steps) = match self.sources.names_files()? {
             true => self.load(client, &mut request).await?,
             false => Default::default(),
@@ -125,6 +128,10 @@ impl Update {
         } else if self.detach {
             return print(&format!("{}\n", follower.id));
         }
+        eprintln!(
+            "started operation {:.12}; it continues if this command is interrupted",
+            follower.id
+        );
         let update = Deployment {
             name: name.clone(),
             operation: Some(follower.id),
@@ -252,6 +259,10 @@ fn describe(images: &[ImageChange], trial: &TrialPlan) -> String {
     });
     lines.push(match &trial.asks_because {
         Some(reason) => format!("On failure:  asks before rolling back, because {reason}"),
+        None if trial.volumes.iter().any(|volume| !volume.excluded.is_empty()) => {
+            "On failure:  rolls back automatically, but asks if excluded files were changed"
+                .to_owned()
+        }
         None => "On failure:  rolls back automatically".to_owned(),
     });
     lines.join("\n") + "\n"

@@ -101,7 +101,9 @@ impl Updates {
             }
             Self::Checkpoint { name, .. } => {
                 match client.get(&path(&name, "checkpoint"), &query).await? {
-                    Some(checkpoint) => print(&describe(&checkpoint)),
+                    Some(checkpoint) => {
+                        print(&describe(&checkpoint)).map(|()| warn(&checkpoint.warnings))
+                    }
                     None => print(&format!("Stack {name} has no checkpoint\n")),
                 }
             }

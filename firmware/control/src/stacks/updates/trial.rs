@@ -96,6 +96,7 @@ impl<'a> Prepared<'a> {
         let update =
             PlannedUpdate::new(control, deployment.clone(), &request.options).boxed().await?;
         plan.mount_changes = data_plan::warnings(control, &state, deployment, false).boxed().await;
+        plan.mount_changes.extend(data_plan::leftovers(control, &state, deployment).boxed().await);
         if !awaits_builds(request) {
             plan.mount_changes.extend(
                 mounts::emptied(control, &state, deployment, update.plan.is_rolling).boxed().await,

@@ -120,7 +120,7 @@ impl Coverage {
     }
 
     fn other_writer(&self, state: &ClusterState, stack: &str) -> Option<String> {
-        self.parts.iter().filter(|part| is_copied(part)).find_map(|part| {
+        self.parts.iter().filter(|part| part.is_copied()).find_map(|part| {
             let (other, _) = users(state, part).into_iter().find(|(service, slot)| {
                 service.spec.stack() != Some(stack)
                     && service
@@ -143,7 +143,7 @@ pub(super) fn operation(state: &ClusterState, work: Update) -> Operation {
     let mut operation =
         Operation { stacks: [work.change.stack.clone()].into(), ..Operation::default() };
     for (service, _) in
-        work.parts.iter().filter(|part| is_copied(part)).flat_map(|part| users(state, part))
+        work.parts.iter().filter(|part| part.is_copied()).flat_map(|part| users(state, part))
     {
         if service.spec.stack() != Some(&work.change.stack) {
             operation.services.insert(service.spec.name.clone());
@@ -161,10 +161,6 @@ pub(super) fn require_usable(state: &ClusterState, volume: &Volume) -> Result<()
             volume.copy.name
         )),
     }
-}
-
-fn is_copied(part: &RestorePart) -> bool {
-    !matches!(&part.source, RestoreSource::Checkpoint(excluded) if excluded.contains(""))
 }
 
 /// The volumes of a name that a service uses, or else the one that it will use.

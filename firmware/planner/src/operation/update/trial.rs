@@ -10,8 +10,8 @@ use std::{
 };
 
 use bramble_cluster::{
-    ClusterState, DesiredState, NodeState, PortProtocol, SCHEDULE_LABEL, Service, ServiceId, Task,
-    TaskId, TaskState, Timestamp,
+    ClusterState, DesiredState, NodeState, PortProtocol, SCHEDULE_LABEL, Service, ServiceId,
+    ServiceMode, Task, TaskId, TaskState, Timestamp,
     operation::{Baseline, Check, OperationStep, Update},
 };
 
@@ -363,6 +363,9 @@ fn describe(service: &Service, gap: Gap) -> String {
 /// Names the strongest check that a service has passed.
 fn evidence(work: &Update, service: &Service) -> String {
     let text = match expected(work, service).last() {
+        _ if service.spec.mode == (ServiceMode::Replicated { replicas: 0 }) => {
+            "has no replicas, and was not tried".to_owned()
+        }
         Some(Check::Http(port)) => format!("answers HTTP on port {port}"),
         Some(Check::Tcp(port)) => format!("accepts connections on port {port}"),
         Some(Check::Listens) => "runs and listens".to_owned(),

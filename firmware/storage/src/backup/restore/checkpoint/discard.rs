@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::{Labels, has_shared_options, operation::RestorePart};
+use bramble_cluster::{
+    Labels, has_shared_options,
+    operation::{DISPLACED_LABEL, RestorePart},
+};
 use bramble_containers::Replacement;
 use bramble_durable::if_exists;
 use futures_util::FutureExt;
@@ -154,7 +157,8 @@ impl Store {
                 if self.layout.volumes().join(name).try_exists()? {
                     return Err(io::Error::other(format!("volume {name} already exists")));
                 }
-                new.begin(&self.layout, Labels::new()).and_then(|()| new.mark(BEGUN))?;
+                let labels = Labels::from([(DISPLACED_LABEL.to_owned(), self.name.clone())]);
+                new.begin(&self.layout, labels).and_then(|()| new.mark(BEGUN))?;
             }
             if !new.has(SEALED)? {
                 transfer(&self.staging.previous(), &new).and_then(|()| new.mark(SEALED))?;

@@ -5,6 +5,7 @@ use std::{
     fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
+    time::{Duration, Instant},
 };
 
 use bramble_cluster::MAX_REPLICATED_SIZE;
@@ -17,6 +18,8 @@ use crate::{
     tree::{self, MAX_DEPTH, sync::INODE_BYTES},
 };
 
+/// A request waits for the count. If it is too low, the pre-copy fails, also before anything stops.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Written between two checks of the free space.
 const CHECK_BYTES: u64 = 512 << 10;
 const RESERVE_INODES: u64 = 128;
@@ -48,9 +51,10 @@ impl Store {
             return Ok(CheckpointSpace { needed: 0, free, disk });
         }
         let (mut needed, mut inodes, mut linked) = (2 * BALLAST_BYTES, 0, BTreeSet::new());
+        let deadline = Instant::now() + MEASURE_TIMEOUT;
         tree::walk(target, Path::new(""), &mut |path, found| {
             let is_directory = tree::kind(found).is_dir();
-            if self.skips(path) {
+            if self.skips(path) || Instant::now() > deadline {
                 return Ok(false);
             } else if is_directory && path.iter().count() >= MAX_DEPTH {
                 let top = path.iter().next().unwrap_or_default();
