@@ -153,7 +153,7 @@ mod extended {
         compose(&project, "bad", "data:/data, other:/added");
         project.refused(&format!("{update} --exclude /data"), "except for the excluded shop_data");
         project.refused(&update, "still has the files of an earlier attempt");
-        project.run("bramble volume rm shop_other");
+        project.run("docker rm $(docker ps -aq -f status=exited) && bramble volume rm shop_other");
         project.run(&format!("{update} --dry-run"));
 
         project.run("docker service scale -d shop_app=0 && docker tag bad busybox");

@@ -135,6 +135,15 @@ fn read_only_credentials_cannot_change_stacks() {
     let rights: Vec<_> =
         super::routes().routes.into_iter().map(|it| (it.path, it.permission)).collect();
     let expected = [
+        ("/bramble/stacks/{name}/trial-plan", Permission::Change),
+        ("/bramble/stacks/{name}/trial", Permission::Change),
+        ("/bramble/stack-updates", Permission::Read),
+        ("/bramble/stacks/{name}/checkpoint", Permission::Read),
+        ("/bramble/stacks/{name}/checkpoint", Permission::Change),
+        ("/bramble/stacks/{name}/checkpoint/rollback-plan", Permission::Change),
+        ("/bramble/stacks/{name}/checkpoint/rollback", Permission::Change),
+        ("/bramble/stacks/{name}/auto-update", Permission::Read),
+        ("/bramble/stacks/{name}/auto-update", Permission::Change),
         ("/bramble/stacks/{name}/check", Permission::Read),
         ("/bramble/stacks/{name}/apply", Permission::Change),
         ("/bramble/stacks/{name}", Permission::Change),

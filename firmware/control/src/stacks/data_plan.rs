@@ -64,7 +64,7 @@ pub(super) async fn leftovers(
     found.retain(|(_, _, name)| inventory.may_have_files(name));
     let describe = |(service, target, name)| {
         format!(
-            "{service}: {target} gets {name}, which still has the files of an earlier attempt or version: remove it first if they are outdated"
+            "{service}: {target} gets {name}, which still has the files of an earlier attempt or version: if they are outdated, give the volume a new name, or remove its exited containers with `docker rm` and then the volume"
         )
     };
     found.into_iter().map(describe).collect()
