@@ -134,7 +134,9 @@ fn a_stack_that_started_empty_does_not_hide_its_earlier_backups() {
 
 #[test]
 fn temporary_volumes_and_read_only_binds_count_as_data() {
-    let project = Project::new(2);
+    let mut project = Project::new(2);
+    project.node = project.lab.leader(1).unwrap();
+    let follower = 3 - project.node;
     project.write("notes/Dockerfile", "FROM busybox\nVOLUME /notes\n");
     project.run("docker build -t notes notes && docker service create --quiet --name notes notes");
     assert_eq!(loss(&project, "notes"), "");
@@ -145,18 +147,18 @@ fn temporary_volumes_and_read_only_binds_count_as_data() {
     let fill = |node| {
         project.lab.docker(node, &["run", "--rm", "-v", mount, "busybox", "touch", "/films/one"])
     };
-    fill(2);
+    fill(follower);
     project.write(
         "compose.yml",
         &format!("services: {{app: {{image: busybox, volumes: ['{mount}:ro']}}}}"),
     );
     project.run("bramble stack deploy -c compose.yml player && bramble stack protect player");
     assert_eq!(loss(&project, "player"), "everything");
-    project.lab.cut(2);
+    project.lab.cut(follower);
     assert_eq!(loss(&project, "player"), "unknown");
-    project.lab.heal(2);
+    project.lab.heal(follower);
     project.lab.wait("the node answers", || loss(&project, "player") == "everything");
-    fill(1);
+    fill(project.node);
     assert_eq!(loss(&project, "player"), "nothing");
 }
 
