@@ -189,7 +189,7 @@ volumes: {{rows: {{}}, photos: {{}}}}"
     }
     assert_eq!(read(&project, &format!("{TARGET}/*.dump.zst")), "dumped\n");
     project.run(
-        "docker service update -d --label-add bramble.backup.command=false \
+        "docker service update -q --label-add bramble.backup.command=false \
          --label-add bramble.backup=@yearly --label-add bramble.backup.to=other: shop_db",
     );
     project.refused("bramble volume backup shop_rows --now", "its files were saved, but");
