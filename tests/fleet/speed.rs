@@ -8,6 +8,7 @@ mod mesh;
 mod offsite;
 mod prefetch;
 mod stacks;
+mod updates;
 mod writes;
 
 use std::{
