@@ -10,12 +10,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
-use minisign::{KeyPair, SecretKey, SecretKeyBox};
+use minisign::{KeyPair, PublicKey, SecretKey, SecretKeyBox};
 
 /// The file stems of the key pairs.
 const NAMES: [&str; 2] = ["current", "recovery"];
+
+/// The files of the keys that images trust.
+pub(crate) const PUBLIC: [&str; 2] = ["current.pub", "recovery.pub"];
+/// The file of the key that signs.
+pub(crate) const SIGNING: &str = "current.key";
 
 /// Generate signing keys for OS updates
 #[derive(Debug, Args)]
@@ -28,30 +33,57 @@ pub(crate) struct UpdateKeys {
 impl UpdateKeys {
     /// Generates the missing key pairs.
     pub(crate) fn run(&self) -> Result<()> {
-        fs::create_dir_all(&self.out)
-            .with_context(|| format!("cannot create {}", self.out.display()))?;
-        for name in NAMES {
-            let secret = self.out.join(format!("{name}.key"));
-            let public = self.out.join(format!("{name}.pub"));
-            if secret.exists() {
-                println!("keeping the existing {}", secret.display());
-                continue;
-            }
+        create_missing(&self.out)
+    }
+}
+
+/// Generates the key pairs that `folder` lacks. A public key alone counts as a pair, because its
+/// private key may be offline.
+pub(crate) fn create_missing(folder: &Path) -> Result<()> {
+    fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    for name in NAMES {
+        let secret = folder.join(format!("{name}.key"));
+        let public = folder.join(format!("{name}.pub"));
+        if public.exists() {
+            println!("keeping the existing {name} key in {}", folder.display());
+            continue;
+        }
+        if !secret.exists() {
             let pair = KeyPair::generate_unencrypted_keypair().context("cannot generate a key")?;
             let comment = format!("Bramble updates, {name} key");
-            let box_of = pair.sk.to_box(Some(&comment)).context("cannot write a key")?;
-            write(&secret, &box_of.into_string(), 0o600)?;
-            let box_of = pair.pk.to_box().context("cannot write a key")?;
-            write(&public, &box_of.into_string(), 0o644)?;
-            println!(
-                "public key for images: {}, signing key: {}",
-                public.display(),
-                secret.display()
-            );
+            write(&secret, &pair.sk.to_box(Some(&comment))?.into_string(), 0o600)?;
         }
-        println!("store recovery.key separately: you need it if current.key is lost or stolen");
-        Ok(())
+        let key = PublicKey::from_secret_key(&read_secret(&secret)?)?;
+        write(&public, &key.to_box()?.into_string(), 0o644)?;
+        println!("public key for images: {}, signing key: {}", public.display(), secret.display());
     }
+    if folder.join("recovery.key").exists() {
+        println!("store recovery.key separately: you need it if current.key is lost or stolen");
+    }
+    Ok(())
+}
+
+/// The public keys in `folder`.
+pub(crate) fn read_public(folder: &Path) -> Result<Vec<PublicKey>> {
+    let read = |name| {
+        let path = folder.join(name);
+        PublicKey::from_file(&path)
+            .with_context(|| format!("cannot read the minisign public key {}", path.display()))
+    };
+    PUBLIC.into_iter().map(read).collect()
+}
+
+/// Reads a private key, and checks that it belongs to one of the public keys in `folder`.
+pub(crate) fn read_trusted_secret(path: &Path, folder: &Path) -> Result<SecretKey> {
+    let secret = read_secret(path)?;
+    let own = PublicKey::from_secret_key(&secret)?.to_bytes();
+    ensure!(
+        read_public(folder)?.iter().any(|key| key.to_bytes() == own),
+        "{} matches no public key in {}: nodes would reject its updates",
+        path.display(),
+        folder.display()
+    );
+    Ok(secret)
 }
 
 /// A private key, as [`UpdateKeys`] or `minisign -G -W` wrote it.
@@ -83,6 +115,20 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn half_of_a_pair_is_never_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name| folder.path().join(name);
+        let public = || PUBLIC.map(|name| fs::read(path(name)).unwrap());
+        create_missing(folder.path()).unwrap();
+        let before = public();
+        fs::remove_file(path("recovery.key")).unwrap();
+        fs::remove_file(path("current.pub")).unwrap();
+        create_missing(folder.path()).unwrap();
+        assert_eq!(public(), before);
+        assert!(!path("recovery.key").exists());
+    }
 
     #[test]
     fn private_keys_are_private_and_never_replaced() {

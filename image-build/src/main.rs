@@ -1,10 +1,11 @@
 //! Builds the static firmware binary and SD card images.
 //!
+//! - `cargo flashable` builds everything that an owner needs to flash and update Raspberry Pis.
 //! - `cargo firmware` builds the binary for this host and prints its path.
 //! - `cargo image --board rpi --out bramble.img.zst` builds an SD card image.
 //! - `cargo image lock` updates the list of Debian packages in images.
 //! - `cargo update-keys` generates signing keys, and `cargo update-file` creates an OS update.
-//! - `cargo release` builds all release artifacts.
+//! - `cargo release` builds all release artifacts, and `cargo sign-release` signs them separately.
 //!
 //! Images are reproducible and need neither root nor loop devices. First, [`packages`] are fetched
 //! and unpacked ([`deb`]), and [`modules`] are selected by the [`hardware`] profiles. They go with
@@ -21,6 +22,7 @@ mod deb;
 mod elf;
 mod fat;
 mod firmware;
+mod flashable;
 mod hardware;
 mod image;
 mod initramfs;
@@ -53,6 +55,8 @@ struct CommandLine {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
+    /// Build a Raspberry Pi image with signing keys, an Imager manifest and an OS update
+    Flashable(flashable::Flashable),
     /// Build the firmware as one static binary and print its path
     Firmware {
         /// Target architecture (repeatable)
@@ -73,6 +77,8 @@ enum Verb {
     UpdateFile(update::UpdateFile),
     /// Build all release artifacts
     Release(release::Release),
+    /// Sign the output of `cargo release --public-keys` and create its OS updates
+    SignRelease(release::sign::SignRelease),
 }
 
 #[derive(Debug, Args)]
@@ -157,6 +163,8 @@ fn main() -> Result<()> {
         Verb::Image(arguments) => image(*arguments),
         Verb::UpdateKeys(order) => order.run(),
         Verb::UpdateFile(order) => order.run(),
+        Verb::Flashable(order) => order.run(),
+        Verb::SignRelease(order) => order.run(),
         Verb::Release(order) => order.run(),
     }
 }

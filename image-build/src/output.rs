@@ -8,6 +8,10 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use bramble_host::disk::IMAGE_WINDOW_LOG;
+use liblzma::{
+    stream::{Check, Filters, LzmaOptions, Stream},
+    write::XzEncoder,
+};
 use minisign::SecretKey;
 
 use crate::{
@@ -52,6 +56,8 @@ pub(crate) fn card(path: &Path, card: &Card, key: Option<&SecretKey>, profile: &
         let progress = Progress::new("compressing", card.size());
         let level = if profile == "release" { LEVEL } else { QUICK_LEVEL };
         let mut encoder = zstd::Encoder::new(BufWriter::new(file), level)?;
+        // Raspberry Pi Imager reports that the card is too small if the frame omits its size.
+        encoder.set_pledged_src_size(Some(card.size()))?;
         encoder.include_checksum(true)?;
         encoder.window_log(IMAGE_WINDOW_LOG)?;
         encoder.long_distance_matching(true)?;
@@ -63,6 +69,21 @@ pub(crate) fn card(path: &Path, card: &Card, key: Option<&SecretKey>, profile: &
         }
     })?;
     describe(path, key)
+}
+
+/// Recompresses an image from [`card`] with xz, because balenaEtcher cannot read zstd.
+pub(crate) fn xz(path: &Path, image: &Path, profile: &str) -> Result<()> {
+    replace(path, |file| {
+        let mut options = LzmaOptions::new_preset(if profile == "release" { 6 } else { 0 })?;
+        // Reaches from slot B back to the same files in slot A.
+        options.dict_size(1 << IMAGE_WINDOW_LOG);
+        let stream = Stream::new_stream_encoder(Filters::new().lzma2(&options), Check::Crc64)?;
+        let mut encoder = XzEncoder::new_stream(file, stream);
+        zstd::stream::copy_decode(File::open(image)?, &mut encoder)?;
+        encoder.finish()?;
+        Ok(())
+    })?;
+    describe(path, None)
 }
 
 /// Enforces a size limit.
@@ -176,6 +197,13 @@ mod tests {
         let mut decoder = zstd::Decoder::new(File::open(&out).unwrap()).unwrap();
         decoder.read_to_end(&mut image).unwrap();
         assert!(image == fs::read(&plain).unwrap());
+
+        let stated = zstd::zstd_safe::get_frame_content_size(&fs::read(&out).unwrap()).unwrap();
+        assert_eq!(stated, Some(image.len() as u64), "Imager needs the size");
+
+        let for_etcher = folder.path().join("card.img.xz");
+        xz(&for_etcher, &out, "release").unwrap();
+        assert!(image == liblzma::decode_all(File::open(for_etcher).unwrap()).unwrap());
     }
 
     #[test]

@@ -1,8 +1,11 @@
 //! `cargo release`: builds all release artifacts into a directory.
 
 mod contents;
-mod imager;
+pub(crate) mod imager;
+mod notices;
 mod package;
+pub(crate) mod sign;
+mod sums;
 
 use std::{
     fs,
@@ -19,8 +22,6 @@ use crate::{
     image, keys,
     kind::Kind,
     output,
-    packages::sha256,
-    update::UpdateFile,
 };
 
 /// The architectures that are released, as Rust calls them.
@@ -35,6 +36,9 @@ pub(crate) struct Release {
     /// Key directory from `cargo update-keys`; the current key signs, and images trust both keys
     #[arg(long, value_name = "DIR")]
     keys: Option<PathBuf>,
+    /// Directory with the public keys that images trust; sign later with `cargo sign-release`
+    #[arg(long, value_name = "DIR", conflicts_with = "keys")]
+    public_keys: Option<PathBuf>,
     /// Base URL for downloads (default: the output directory)
     #[arg(long, value_name = "URL")]
     url: Option<String>,
@@ -69,7 +73,14 @@ impl Release {
             [] => Kind::value_variants(),
             boards => boards,
         };
-        let mut names = self.binaries(&out, made_at)?;
+        let mut names = self.copy_public_keys(&out)?;
+        let key = self.keys.as_ref().map(|folder| folder.join(keys::SIGNING));
+        if let Some(key) = &key {
+            // Fail before the long build.
+            keys::read_trusted_secret(key, &out)?;
+        }
+        let notices = notices::collect()?;
+        names.extend(self.binaries(&out, &notices, made_at)?);
         for board in boards {
             names.extend(self.card(&out, *board)?);
         }
@@ -80,17 +91,39 @@ impl Release {
         };
         let contents = contents::describe(&self.version, made_at, boards)?;
         add(format!("bramble-{}.cdx.json", self.version), &contents)?;
+        add("THIRD-PARTY-NOTICES.txt".to_owned(), &notices)?;
         if boards.contains(&Kind::Rpi) {
-            let url = self.url.clone().unwrap_or_else(|| format!("file://{}", out.display()));
-            let image = out.join(self.card_name(Kind::Rpi));
-            add(imager::ICON_NAME.to_owned(), imager::ICON)?;
-            add("os_list.json".to_owned(), &imager::offer(&image, &url, &self.version, made_at)?)?;
+            let stem = stem(&self.version, Kind::Rpi);
+            let (image, xz) = (out.join(format!("{stem}.img.zst")), format!("{stem}.img.xz"));
+            output::xz(&out.join(&xz), &image, &self.profile)?;
+            names.push(xz);
+            let lists = imager::write(&image, self.url.as_deref(), &self.version, made_at)?;
+            names.extend(lists.map(str::to_owned));
         }
-        self.sum(&out, names)
+        match key {
+            Some(key) => sign::sign(&out, names, &key),
+            None => sums::write(&out, names, None),
+        }
+    }
+
+    /// The directory with the public keys that images trust.
+    fn trusted(&self) -> Option<&Path> {
+        self.keys.as_deref().or(self.public_keys.as_deref())
+    }
+
+    /// Publishes the public keys, so that users can verify signatures.
+    fn copy_public_keys(&self, out: &Path) -> Result<Vec<String>> {
+        let Some(folder) = self.trusted() else { return Ok(Vec::new()) };
+        keys::read_public(folder)?;
+        // Copying a file onto itself would empty it.
+        if folder.canonicalize()? != out {
+            keys::PUBLIC.iter().try_for_each(|name| copy(&folder.join(name), &out.join(name)))?;
+        }
+        Ok(keys::PUBLIC.map(str::to_owned).into())
     }
 
     /// Builds the plain binaries and the Debian packages.
-    fn binaries(&self, out: &Path, made_at: Timestamp) -> Result<Vec<String>> {
+    fn binaries(&self, out: &Path, notices: &str, made_at: Timestamp) -> Result<Vec<String>> {
         // Generate the manual first, because its generator has the same file name as a binary.
         let manual = tempfile::tempdir().context("cannot create a directory")?;
         firmware::write_manual(manual.path())?;
@@ -104,6 +137,7 @@ impl Release {
             package::Package {
                 binary: &binary,
                 manual: manual.path(),
+                notices,
                 version: &self.version,
                 architecture: debian,
                 made_at,
@@ -115,52 +149,34 @@ impl Release {
         Ok(names)
     }
 
-    /// Builds an SD card image and the matching OS update.
+    /// Builds an SD card image and, if it can be updated, the slot image for its OS update.
     fn card(&self, out: &Path, board: Kind) -> Result<Vec<String>> {
-        let folder = tempfile::tempdir().context("cannot create a directory")?;
-        let slot = folder.path().join("slot.img");
-        let mut names = vec![self.card_name(board)];
-        let key = |name: &str| self.keys.as_ref().map(|keys| keys.join(name));
+        let stem = stem(&self.version, board);
+        let card = format!("{stem}.img.zst");
+        let slot = self.trusted().map(|_| format!("{stem}.slot"));
         let init = firmware::build(CARD, board.arch(), &self.profile)?;
-        names.extend(copy_symbols(&init, out, &format!("bramble-{}-{board}", self.version))?);
+        let symbols = copy_symbols(&init, out, &stem)?;
         image::build(&Order {
             board,
-            out: Some(out.join(&names[0])),
+            out: Some(out.join(&card)),
             raw: false,
-            slot: Some(slot.clone()),
+            slot: slot.as_ref().map(|name| out.join(name)),
             firmware: Some(init),
             profile: self.profile.clone(),
             version: self.version.clone(),
-            trust: ["current.pub", "recovery.pub"].into_iter().filter_map(key).collect(),
-            sign: key("current.key"),
+            trust: keys::PUBLIC
+                .iter()
+                .filter_map(|name| Some(self.trusted()?.join(name)))
+                .collect(),
+            sign: None,
         })?;
-        if let Some(key) = key("current.key") {
-            let name = format!("bramble-{}-{board}.bup", self.version);
-            UpdateFile::of_slot(slot, board, &self.version, key, out.join(&name))?.run()?;
-            names.push(name);
-        }
-        Ok(names)
+        Ok([Some(card), slot, symbols].into_iter().flatten().collect())
     }
+}
 
-    fn card_name(&self, board: Kind) -> String {
-        format!("bramble-{}-{board}.img.zst", self.version)
-    }
-
-    /// Writes `SHA256SUMS`, as `sha256sum -c` reads it, signed if there is a key.
-    fn sum(&self, out: &Path, mut names: Vec<String>) -> Result<()> {
-        names.sort();
-        let line = |name: &String| -> Result<String> {
-            let bytes = output::read(&out.join(name))?;
-            Ok(format!("{}  {name}\n", sha256(&bytes)))
-        };
-        let sums = names.iter().map(line).collect::<Result<String>>()?;
-        let key = self.keys.as_ref().map(|keys| keys::read_secret(&keys.join("current.key")));
-        let path = out.join("SHA256SUMS");
-        output::write(&path, &sums)?;
-        output::sign(&path, sums.as_bytes(), key.transpose()?.as_ref())?;
-        print!("{}:\n{sums}", path.display());
-        Ok(())
-    }
+/// The name of a board's files, without the extension.
+pub(crate) fn stem(version: &str, board: Kind) -> String {
+    format!("bramble-{version}-{board}")
 }
 
 /// Publishes the symbols of a binary as `STEM.symbols`, and returns that name.

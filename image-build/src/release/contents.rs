@@ -19,10 +19,10 @@ const PROGRAM: &str = "bramble";
 
 /// A crate with its licence, as `cargo tree` names it.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Crate {
-    name: String,
-    version: String,
-    licence: String,
+pub(super) struct Crate {
+    pub(super) name: String,
+    pub(super) version: String,
+    pub(super) licence: String,
 }
 
 /// `Cargo.lock`, which provides the checksums.
@@ -50,18 +50,28 @@ pub(super) fn describe(version: &str, made_at: Timestamp, boards: &[Kind]) -> Re
 }
 
 /// The crates that are linked, for any of the architectures.
-fn linked() -> Result<BTreeSet<Crate>> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+pub(super) fn linked() -> Result<BTreeSet<Crate>> {
+    linked_into(PROGRAM, &super::ARCHITECTURES.map(|arch| format!("{arch}-unknown-linux-musl")))
+}
+
+/// The crates that `package` links for any of the `targets`.
+pub(super) fn linked_into(package: &str, targets: &[String]) -> Result<BTreeSet<Crate>> {
     let mut linked = BTreeSet::new();
-    for arch in super::ARCHITECTURES {
-        let mut tree = Command::new(&cargo);
-        tree.args(["tree", "--locked", "--package", PROGRAM, "--edges", "normal,no-proc-macro"]);
-        tree.args(["--target", &format!("{arch}-unknown-linux-musl")]);
+    for target in targets {
+        let mut tree = cargo("tree");
+        tree.args(["--package", package, "--edges", "normal,no-proc-macro", "--target", target]);
         tree.args(["--prefix", "none", "--no-dedupe", "--format", "{p}\t{l}"]);
-        let printed = tools::run(tree.current_dir(crate::root()))?;
+        let printed = tools::run(&mut tree)?;
         linked.extend(String::from_utf8_lossy(&printed).lines().filter_map(parse));
     }
     Ok(linked)
+}
+
+/// Prepares a cargo command that queries the locked workspace.
+pub(super) fn cargo(verb: &str) -> Command {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.args([verb, "--locked"]).current_dir(crate::root());
+    cargo
 }
 
 /// Parses `serde v1.0.1`, an optional source and the licence. Skips this repository's crates.

@@ -1,23 +1,46 @@
-//! The OS list for Raspberry Pi Imager: `rpi-imager --repo os_list.json`.
+//! The OS list for Raspberry Pi Imager.
 
-use std::{fs::File, io, path::Path};
+use std::{fs::File, io, os::unix::ffi::OsStrExt, path::Path};
 
 use anyhow::{Context, Result};
 use jiff::{Timestamp, tz::TimeZone};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use ring::digest::{self, SHA256};
 use serde_json::json;
 
-use crate::image::file_name;
+use crate::{image::file_name, output};
 
 /// The icon in Imager's list.
-pub(super) const ICON: &str = include_str!("imager/bramble.svg");
+const ICON: &str = include_str!("imager/bramble.svg");
 /// The icon's file.
-pub(super) const ICON_NAME: &str = "bramble.svg";
+const ICON_NAME: &str = "bramble.svg";
 /// Imager's tags for the supported boards.
 const DEVICES: [&str; 3] = ["pi5-64bit", "pi4-64bit", "pi3-64bit"];
+/// The list under a name that opens in Imager with a double click.
+pub(crate) const MANIFEST: &str = "bramble.rpi-imager-manifest";
+/// The bytes to escape in the path of a URL.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_');
+
+/// Writes the list and its icon beside `image`, and returns their names. Without a base `url`, the
+/// list refers to the local files.
+pub(crate) fn write(
+    image: &Path,
+    url: Option<&str>,
+    version: &str,
+    made_at: Timestamp,
+) -> Result<[&'static str; 3]> {
+    let folder = image.with_file_name(".").canonicalize()?;
+    let local = format!("file://{}", percent_encode(folder.as_os_str().as_bytes(), ESCAPED));
+    let list = offer(image, url.unwrap_or(&local), version, made_at)?;
+    let files = [(ICON_NAME, ICON), (MANIFEST, &list), ("os_list.json", &list)];
+    for (name, text) in files {
+        output::write(&folder.join(name), text)?;
+    }
+    Ok(files.map(|(name, _)| name))
+}
 
 /// Generates a list with this one image. `url` is the base URL for downloads.
-pub(super) fn offer(image: &Path, url: &str, version: &str, made_at: Timestamp) -> Result<String> {
+fn offer(image: &Path, url: &str, version: &str, made_at: Timestamp) -> Result<String> {
     let cannot = || format!("cannot read {}", image.display());
     let packed = sum(File::open(image).with_context(cannot)?).with_context(cannot)?;
     let decoder = zstd::Decoder::new(File::open(image).with_context(cannot)?);
@@ -26,7 +49,7 @@ pub(super) fn offer(image: &Path, url: &str, version: &str, made_at: Timestamp) 
     // Imager starts with a device selection, and cannot continue if there is no device.
     let boards = json!([{
         "name": "Raspberry Pi 3, 4, 5 or Zero 2 W",
-        "description": "One image for all supported models",
+        "description": "One image for all supported models; the Pi 5 is experimental",
         "icon": format!("{url}/{ICON_NAME}"),
         "tags": DEVICES,
     }]);
@@ -75,6 +98,18 @@ mod tests {
 
     use super::*;
     use crate::packages::sha256;
+
+    #[test]
+    fn a_local_manifest_has_an_escaped_file_url() {
+        let folder = tempfile::Builder::new().suffix("my #1").tempdir().unwrap();
+        let image = folder.path().join("card.img.zst");
+        fs::write(&image, zstd::encode_all(&[7][..], 1).unwrap()).unwrap();
+        write(&image, None, "1.2.3", Timestamp::UNIX_EPOCH).unwrap();
+        let list = fs::read(folder.path().join(MANIFEST)).unwrap();
+        let list: Value = serde_json::from_slice(&list).unwrap();
+        let url = list["os_list"][0]["url"].as_str().unwrap();
+        assert!(url.starts_with("file:///") && url.ends_with("my%20%231/card.img.zst"), "{url}");
+    }
 
     #[test]
     fn the_list_has_the_images_url_and_checksums() {

@@ -33,6 +33,8 @@ pub(super) struct Package<'a> {
     pub(super) binary: &'a Path,
     /// The directory with its man pages and completions.
     pub(super) manual: &'a Path,
+    /// The third-party notices.
+    pub(super) notices: &'a str,
     pub(super) version: &'a str,
     /// The Debian architecture.
     pub(super) architecture: &'a str,
@@ -55,6 +57,8 @@ impl Package<'_> {
         root.put("usr/share/doc/bramble/copyright", 0o644, COPYRIGHT.as_bytes())?;
         let changes = read(&crate::root().join("CHANGELOG.md"))?;
         root.put("usr/share/doc/bramble/changelog.gz", 0o644, &gzip(&changes)?)?;
+        let notices = gzip(self.notices.as_bytes())?;
+        root.put("usr/share/doc/bramble/THIRD-PARTY-NOTICES.txt.gz", 0o644, &notices)?;
         self.put_manual(&root)?;
         root.put("DEBIAN/control", 0o644, self.control(&root)?.as_bytes())?;
         root.put("DEBIAN/conffiles", 0o644, b"/etc/bramble/bramble.toml\n")?;
@@ -180,7 +184,9 @@ mod tests {
             let made_at = Timestamp::from_second(1_700_000_000).unwrap();
             let (binary, manual) = (binary.as_path(), manual.as_path());
             let (version, architecture) = ("1.2.3-rc1", "arm64");
-            Package { binary, manual, version, architecture, made_at }.write(out).unwrap();
+            Package { binary, manual, notices: "MIT", version, architecture, made_at }
+                .write(out)
+                .unwrap();
             fs::read(out).unwrap()
         };
         let out = folder.path().join("first.deb");
@@ -189,6 +195,7 @@ mod tests {
         files.unpack(&out).unwrap();
         assert_eq!(files.expect("usr/bin/bramble").unwrap(), b"a program");
         for path in [
+            "usr/share/doc/bramble/THIRD-PARTY-NOTICES.txt.gz",
             "etc/bramble/bramble.toml",
             "usr/lib/systemd/network/05-bramble.network",
             "usr/share/man/man1/bramble.1.gz",
