@@ -1,6 +1,8 @@
 //! Checks the Yocto layer without bitbake, for past mistakes and those that only a build would
 //! reveal.
 
+mod generated;
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -11,12 +13,56 @@ use bramble_tests::yocto::crates_of;
 const RECIPE: &str = "recipes-bramble/bramble/bramble";
 
 #[test]
-fn the_recipe_fetches_the_crates_of_the_lock_file() {
-    let lock = fs::read_to_string(layer().join("../../Cargo.lock")).expect("Cargo.lock is there");
-    let expected = crates_of(&lock).expect("it is a lock file");
-    let path = layer().join(format!("{RECIPE}-crates.inc"));
-    let is_equal = fs::read_to_string(&path).is_ok_and(|written| written == expected);
-    assert!(is_equal, "run `cargo yocto-crates > {}`", path.display());
+fn the_generated_files_are_current() {
+    for (name, expected) in generated::files(&layer().join("../..")).expect("valid sources") {
+        assert!(read(name) == expected, "{name} is out of date: run `cargo yocto-crates write`");
+    }
+}
+
+#[test]
+fn boot_settings_are_translated_for_the_vendor_kernel() {
+    let config = "upstream_kernel=1\nkernel_watchdog_timeout=60\n[pi5]\ndtoverlay=ramoops-pi5\n\
+        dtoverlay=pi5-board\n[board-type=0xe]\n";
+    let config = generated::vendor_config(config).expect("known overlays");
+    assert_eq!(
+        config.lines().skip(1).collect::<Vec<_>>(),
+        ["kernel_watchdog_timeout=60", "[pi5]", "dtoverlay=ramoops-pi4", "[board-type=0xe]"]
+    );
+}
+
+#[test]
+fn an_overlay_or_firmware_without_a_counterpart_is_an_error() {
+    for result in
+        [generated::vendor_config("dtoverlay=new-hat"), generated::firmware_package("new-hat.bin")]
+    {
+        assert!(result.expect_err("no counterpart").to_string().contains("new-hat"));
+    }
+}
+
+/// PID 1 reports a problem for each boot module that the kernel lacks.
+#[test]
+fn the_kernel_has_every_boot_module() {
+    let config = read("recipes-kernel/linux/files/bramble.cfg");
+    let variables = read("conf/bramble-hardware.inc");
+    let lists =
+        variables.split("_BOOT_MODULES = \"").skip(1).filter_map(|rest| rest.split('"').next());
+    let modules: Vec<&str> =
+        lists.flat_map(str::split_whitespace).filter(|word| *word != "\\").collect();
+    assert!(modules.contains(&"ext4"), "{modules:?}");
+    for module in modules {
+        let option = match module {
+            "ext4" | "overlay" | "vfat" => format!("{}_FS", module.to_uppercase()),
+            "i2c-dev" => "I2C_CHARDEV".to_owned(),
+            "ip_tables" => "IP_NF_IPTABLES_LEGACY".to_owned(),
+            "ip6_tables" => "IP6_NF_IPTABLES_LEGACY".to_owned(),
+            "nls_cp437" => "NLS_CODEPAGE_437".to_owned(),
+            "quota_v2" => "QFMT_V2".to_owned(),
+            _ => module.to_uppercase(),
+        };
+        let is_enabled =
+            ["y", "m"].iter().any(|value| config.contains(&format!("\nCONFIG_{option}={value}")));
+        assert!(is_enabled, "bramble.cfg has no option for {module}, such as CONFIG_{option}");
+    }
 }
 
 #[test]
@@ -76,7 +122,9 @@ fn the_layer_declares_its_metadata_and_maintainer() {
         assert!(read(name).contains(word), "{name} does not say {word}");
     }
     let conf = read("conf/layer.conf");
-    for line in ["LAYERDEPENDS_bramble = \"core\"", "LAYERSERIES_COMPAT_bramble = \"wrynose\""] {
+    for line in
+        ["LAYERDEPENDS_bramble = \"core\"", "LAYERSERIES_COMPAT_bramble = \"wrynose blacksail\""]
+    {
         assert!(conf.contains(line), "conf/layer.conf: {line}");
     }
 }
@@ -124,7 +172,8 @@ fn the_local_files_of_every_recipe_exist() {
         {
             let is_licence = name == "LICENSE" || name.starts_with('$');
             let is_there = files().iter().any(|file| file.ends_with(&format!("files/{name}")));
-            assert!(is_licence || is_there, "{path}: {name} is nowhere");
+            let is_template = layer().join("../../firmware/config/src").join(name).is_file();
+            assert!(is_licence || is_there || is_template, "{path}: {name} is nowhere");
         }
     }
 }

@@ -4,12 +4,14 @@ bootloader settings for each slot, and the initramfs files that PID 1 reads."
 LICENSE = "Apache-2.0"
 LIC_FILES_CHKSUM = "file://${COMMON_LICENSE_DIR}/Apache-2.0;md5=89aea4e17d99a7cacdbeed46a0096b10"
 
+# bramble.toml and README.txt are the firmware's own templates.
+FILESEXTRAPATHS:prepend := "${BRAMBLE_SOURCE}/firmware/config/src:"
 SRC_URI = " \
     file://autoboot.txt \
-    file://boot.modules \
     file://bramble.toml \
     file://config.txt \
     file://README.txt \
+    file://status.txt \
 "
 S = "${UNPACKDIR}"
 
@@ -29,9 +31,20 @@ BRAMBLE_TRUST ?= ""
 
 do_configure[noexec] = "1"
 
+# Prints the file $1, extended with newlines to at least $2 bytes.
+bramble_pad() {
+    cat "$1"
+    yes '' | head -c "$2" | tail -c "+$(expr "$(wc -c < "$1")" + 1)"
+}
+
 do_compile() {
     # The bootloader takes at most 512 bytes, and a commit overwrites exactly that sector.
-    (cat ${S}/autoboot.txt; yes '' | head -c 512) | head -c 512 > ${B}/autoboot.512
+    bramble_pad ${S}/autoboot.txt 512 > ${B}/autoboot.512
+    # Both are overwritten in place, so they cannot grow.
+    bramble_pad ${S}/status.txt ${BRAMBLE_STATUS_BYTES} > ${B}/status.padded
+    bramble_pad ${S}/bramble.toml 16384 > ${B}/bramble.padded
+
+    printf '%s\n' ${BRAMBLE_BOOT_MODULES} > ${B}/boot.modules
 
     # What a board writes to its fourth partition to format it anew.
     rm -f ${B}/data.ext4
@@ -42,7 +55,7 @@ do_compile() {
 }
 
 do_install() {
-    install -D -m 0644 ${S}/boot.modules ${D}${sysconfdir}/bramble/boot.modules
+    install -D -m 0644 ${B}/boot.modules ${D}${sysconfdir}/bramble/boot.modules
     install -D -m 0644 ${B}/data.ext4.gz ${D}${sysconfdir}/bramble/data.ext4.gz
     echo "${@d.getVar('DISTRO_VERSION')}" > ${D}${sysconfdir}/bramble/version
     install -d ${D}${sysconfdir}/bramble/trust
@@ -54,7 +67,9 @@ do_install() {
 do_deploy() {
     install -d ${DEPLOYDIR}/bramble-card ${DEPLOYDIR}/bramble-slot
     install -m 0644 ${B}/autoboot.512 ${DEPLOYDIR}/bramble-card/autoboot.txt
-    install -m 0644 ${S}/bramble.toml ${S}/README.txt ${DEPLOYDIR}/bramble-card/
+    install -m 0644 ${B}/status.padded ${DEPLOYDIR}/bramble-card/status.txt
+    install -m 0644 ${B}/bramble.padded ${DEPLOYDIR}/bramble-card/bramble.toml
+    install -m 0644 ${S}/README.txt ${DEPLOYDIR}/bramble-card/
     # Empty, but it must be there: the bootloader takes the partition for bootable by its name.
     : > ${DEPLOYDIR}/bramble-card/config.txt
 

@@ -42,18 +42,4 @@ RCONFLICTS:${PN}-init = "kmod busybox"
 SUMMARY:${PN}-init = "Bramble as PID 1"
 
 # Where the kernel has them built in there is no such package, and nothing to recommend.
-RRECOMMENDS:${PN} += " \
-    kernel-module-br-netfilter \
-    kernel-module-bridge \
-    kernel-module-dm-multipath \
-    kernel-module-dm-round-robin \
-    kernel-module-drbd \
-    kernel-module-ipvlan \
-    kernel-module-loop \
-    kernel-module-macvlan \
-    kernel-module-nf-tables \
-    kernel-module-overlay \
-    kernel-module-veth \
-    kernel-module-vxlan \
-    kernel-module-wireguard \
-"
+RRECOMMENDS:${PN} += "${BRAMBLE_MODULE_PACKAGES}"

@@ -1,1 +1,1 @@
-BRAMBLE_FIRMWARE:append:rpi = " linux-firmware-rpidistro-bcm43430 linux-firmware-rpidistro-bcm43455"
+BRAMBLE_FIRMWARE:append:rpi = " ${BRAMBLE_RPI_FIRMWARE}"
