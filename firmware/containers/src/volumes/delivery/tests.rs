@@ -127,6 +127,7 @@ fn seeded_data_survives_a_return_to_an_earlier_image() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn changed_owners_and_modes_arrive_unless_the_service_changed_them() {
     let access = |user, mode| Access { owner: (user, user), mode };
     let volume = Volume::new();

@@ -76,6 +76,7 @@ fn describe(root: &Path) -> Vec<String> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_seal_is_exact_after_concurrent_changes_and_interruptions() {
     let scene = Scene::new(Kind::Named);
     let (store, roots) = (&scene.store, [0, 1, 2, 3].map(|number| scene.path(&number.to_string())));
@@ -110,6 +111,7 @@ fn the_seal_is_exact_after_concurrent_changes_and_interruptions() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn every_kind_of_file_and_change_comes_back() {
     let scene = Scene::new(Kind::Named);
     tree("create", &scene.path(""));
@@ -125,6 +127,7 @@ fn every_kind_of_file_and_change_comes_back() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_write_to_a_mapped_page_that_was_already_dirty_is_copied() {
     let (scene, mut python) = (Scene::new(Kind::Named), Command::new("python3"));
     python.args([TREE, "map"]).arg(scene.path("")).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -143,6 +146,7 @@ fn a_write_to_a_mapped_page_that_was_already_dirty_is_copied() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn only_a_new_session_reads_unchanged_files() {
     for (session, expected) in [(SESSION, "odd"), (Some("reboot\n"), "old")] {
         let scene = Scene::new(Kind::Named);
@@ -157,6 +161,7 @@ fn only_a_new_session_reads_unchanged_files() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_directory_that_becomes_a_link_is_not_followed() {
     let scene = Scene::new(Kind::Named);
     fs::write(scene.disk.join("srv/row"), "outside").unwrap();
@@ -178,6 +183,7 @@ fn a_directory_that_becomes_a_link_is_not_followed() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_copy_that_does_not_fit_leaves_space() {
     let scene = Scene::new(Kind::Named);
     scene.write("large", &"x".repeat(15 << 20));
@@ -211,6 +217,7 @@ fn seal_changes(disk: &str, files: u64, blocks: u64) {
 
 /// With `CHECKPOINT_MEGABYTES=1000`, this is the benchmark of the seal.
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn only_differing_blocks_are_written() {
     let size: u64 = std::env::var("CHECKPOINT_MEGABYTES").map_or(4, |text| text.parse().unwrap());
     let disk = format!("{}M", 32 + 3 * size);

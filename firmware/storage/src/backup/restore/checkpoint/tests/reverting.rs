@@ -30,6 +30,7 @@ fn nested(scene: &Scene, path: &str) -> Store {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_revert_can_be_interrupted_after_any_step() {
     for (kind, steps) in KINDS.iter().flat_map(|kind| (1..STEPS.len()).map(|steps| (*kind, steps)))
     {
@@ -67,6 +68,7 @@ fn a_revert_can_be_interrupted_after_any_step() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_revert_works_without_free_blocks_or_inodes() {
     for (kind, is_disposable) in KINDS.into_iter().zip([true, false, false, true]) {
         let scene = Scene::new(kind);
@@ -93,6 +95,7 @@ fn a_revert_works_without_free_blocks_or_inodes() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn media_that_the_new_version_moved_is_reported_and_kept() {
     let mut scene = Scene::new(Kind::Named);
     scene.store.excluded = vec!["media".into()];
@@ -107,6 +110,7 @@ fn media_that_the_new_version_moved_is_reported_and_kept() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_volume_with_a_nested_mount_can_only_be_listed() {
     let mut scene = Scene::new(Kind::Named);
     scene.write("usb/film", "old");
@@ -119,6 +123,7 @@ fn a_volume_with_a_nested_mount_can_only_be_listed() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_checkpoint_of_a_file_stays_out_of_its_parents_copies_and_survives_its_revert() {
     let scene = Scene::new(Kind::Directory);
     scene.write("app/config", "first");
