@@ -22,6 +22,8 @@ use crate::{
     packages::{Lock, Locked},
 };
 
+/// The size above which the initramfs of an emulated PC is compressed.
+const PLAIN_INITRAMFS_BYTES: usize = 96 << 20;
 /// The volume labels and serial numbers of the slots.
 const LABEL_A: (&str, u32) = ("BRAMBLE-A", 0xb4a4_b1e1);
 const LABEL_B: (&str, u32) = ("BRAMBLE-B", 0xb4a4_b1e2);
@@ -77,7 +79,7 @@ pub(crate) fn build(order: &Order) -> Result<()> {
         modules: &modules,
         boards: boards.values().collect(),
         overlays: checked_overlays(kind, &ingredients, &summary.compatible)?,
-        initramfs: archive,
+        initramfs: fitted(kind, archive)?,
         version: &order.version,
         licences: &locked,
     };
@@ -106,6 +108,17 @@ pub(crate) fn build(order: &Order) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Tests boot an emulated PC with unoptimized firmware, which fits its slot only when compressed.
+fn fitted(kind: Kind, archive: Vec<u8>) -> Result<Vec<u8>> {
+    if kind != Kind::QemuX86 || archive.len() <= PLAIN_INITRAMFS_BYTES {
+        return Ok(archive);
+    }
+    let mut compressed = zstd::bulk::compress(&archive, 1)?;
+    // The kernel reads an appended archive only at this alignment.
+    compressed.resize(compressed.len().next_multiple_of(4), 0);
+    Ok(compressed)
 }
 
 /// The table's lines for the parts of the initramfs.
