@@ -171,11 +171,14 @@ def _new_context(browser: Browser, **options: Any) -> BrowserContext:
 def _watched(context: BrowserContext) -> Iterator[Dashboard]:
     """A tab that must end without script errors. A failure reports what the tab showed."""
     ui = Dashboard(context)
+    failed: list[str] = []
+    ui.page.on("requestfailed", lambda request: failed.append(f"{request.url}: {request.failure}"))
     try:
         yield ui
         assert not ui.errors, ui.errors
     except Exception as error:
         if not hasattr(error, "__notes__"):
+            error.add_note(f"last failed requests: {failed[-10:]}")
             with suppress(Error):
                 error.add_note(f"{ui.page.url} {ui.errors}\n{' '.join(ui.page.inner_text('body').split())[:2000]}")
                 ui.screenshot("failure")

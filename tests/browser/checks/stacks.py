@@ -180,10 +180,10 @@ def update_image(ui: Dashboard) -> None:
     expect(ui.dialog).not_to_contain_text("stacks-app")
     ui.open(f"#/stacks/{NAME}/updates")
     click(ui, "Update")
-    ui.dialog.get_by_label("Seconds").fill("1")
+    expect(ui.dialog).to_contain_text("It gets a rolling update")
     ui.confirm("Update")
-    shows(ui, f"Update of {NAME} finished")
     shows(ui, "revision 6")
+    ui.wait("the update succeeds", lambda: ui.api("GET", "/bramble/operations")[0]["State"] == "succeeded")
     assert [it["State"] for it in ui.api("GET", f"{API}/updates")] == ["current"]
 
 
