@@ -87,6 +87,9 @@ pub struct LogOptions {
     /// Do not truncate output
     #[arg(long)]
     no_trunc: bool,
+    /// Printed before the first line, if there is one.
+    #[arg(skip)]
+    heading: Option<String>,
 }
 
 impl Logs {
@@ -95,9 +98,12 @@ impl Logs {
     }
 
     /// Selects the last `count` lines.
-    pub(super) fn last_lines(name: String, count: u32) -> Self {
+    pub(super) fn last_lines(name: String, count: u32, heading: String) -> Self {
         let selection = LogSelection { tail: count.to_string(), ..LogSelection::default() };
-        Self { name, options: LogOptions { selection, ..LogOptions::default() } }
+        Self {
+            name,
+            options: LogOptions { selection, heading: Some(heading), ..LogOptions::default() },
+        }
     }
 
     pub(super) async fn run(self, client: &Client) -> Result<()> {
@@ -164,7 +170,11 @@ impl LogOptions {
         let names = Names::fetch(client, self.no_resolve).await?;
         let mut printer = Printer { options: self, names, tasks: BTreeMap::new(), client };
         let mut lines = Merge::new(responses.into_iter().map(merge::lines), self.selection.follow);
+        let mut heading = self.heading.as_ref();
         while let Some((channel, line)) = lines.next().await? {
+            if let Some(heading) = heading.take() {
+                eprintln!("{heading}");
+            }
             let content = if strips_timestamps && channel != Channel::Engine {
                 line.splitn(2, |byte| *byte == b' ').nth(1).unwrap_or_default()
             } else {

@@ -81,7 +81,7 @@ impl PlannedUpdate {
             operation.update().and_then(|work| work.risk.clone()).filter(|_| !plan.is_rolling);
         plan.warnings.extend(sharers(&operation));
         (plan.volumes, plan.obstacle) =
-            Box::pin(space::measure(control, &operation, &settings)).await?;
+            Box::pin(space::measure(control, &operation, &settings, &mut plan.warnings)).await?;
         let is_new = state.stacks().get(&name).is_some_and(|stack| stack.updates != settings);
         Ok(Self {
             plan,

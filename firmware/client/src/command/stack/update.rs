@@ -92,8 +92,9 @@ impl Update {
         if request.tags.len() < self.tags.len() {
             bail!("--tag names a service more than once");
         }
+        let mut warned = Vec::new();
         let (contents, steps) = match self.sources.names_files()? {
-            true => self.load(client, &mut request).await?,
+            true => self.load(client, &mut request, &mut warned).await?,
             false => Default::default(),
         };
         let prompts = !self.yes && !self.dry_run && io::stdin().is_terminal();
@@ -105,7 +106,10 @@ impl Update {
             return self.report(&format!("Stack {name} is up to date\n"));
         };
         self.report(&describe(&plan.images, trial))?;
-        warn(&[&plan.warnings[..], &trial.warnings, &plan.mount_changes].concat());
+        warn_once(
+            &mut warned,
+            &[&plan.warnings[..], &trial.warnings, &plan.mount_changes].concat(),
+        );
         if let Some(obstacle) = &trial.obstacle {
             bail!("{obstacle}");
         } else if !plan.mount_changes.is_empty() && !self.allow_mount_changes {
@@ -135,6 +139,7 @@ impl Update {
         let update = Deployment {
             name: name.clone(),
             operation: Some(follower.id),
+            warnings: warned,
             ..Deployment::default()
         };
         if request.deployment.is_some() {
@@ -167,6 +172,7 @@ impl Update {
         &self,
         client: &Client,
         request: &mut UpdateRequest,
+        warned: &mut Vec<String>,
     ) -> Result<(Vec<ContentImage>, Vec<Step>)> {
         let disk = Disk::default();
         let mut wanted = self.sources.stack(Some(&self.name), self.resolve_image, &disk)?;
@@ -180,8 +186,8 @@ impl Update {
         let (wanted, contents) = prepare(client, wanted, &disk).await?;
         let existing = existing(client, &wanted.name).await?;
         let preview = preview(client, &wanted, &existing, self.prune).await?;
-        warn(&wanted.warnings);
-        warn(&preview.remarks);
+        warn_once(warned, &wanted.warnings);
+        warn_once(warned, &preview.remarks);
         if !self.detach {
             print_changes(&preview.changes, &PlanFormat::default())?;
         }
@@ -210,6 +216,17 @@ impl Update {
         eprint!("{text}");
         Ok(())
     }
+}
+
+/// The preview, the plan and the result repeat each other's warnings.
+fn warn_once(warned: &mut Vec<String>, warnings: &[String]) {
+    let printed = warned.len();
+    for warning in warnings {
+        if !warned.contains(warning) {
+            warned.push(warning.clone());
+        }
+    }
+    warn(&warned[printed..]);
 }
 
 /// Asks about each large volume, and returns whether there was one.

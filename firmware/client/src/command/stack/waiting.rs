@@ -148,8 +148,8 @@ async fn show_last_lines(client: &Client, service: &str) {
 }
 
 async fn show_log(client: &Client, task: types::task::Task) {
-    eprintln!("last log lines of {}:", task.name);
-    if let Err(error) = Logs::last_lines(task.id, LAST_LINES).run(client).await {
+    let heading = format!("last log lines of {}:", task.name);
+    if let Err(error) = Logs::last_lines(task.id, LAST_LINES, heading).run(client).await {
         eprintln!("warning: failed to read the logs: {error:#}");
     }
 }

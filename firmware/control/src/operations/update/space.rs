@@ -19,6 +19,7 @@ pub(super) async fn measure(
     control: &Arc<Control>,
     operation: &Operation,
     settings: &UpdateSettings,
+    warnings: &mut Vec<String>,
 ) -> Result<(Vec<CheckpointVolume>, Option<String>), ControlError> {
     let (state, mut volumes, mut obstacle, mut disks) =
         (control.cluster.state(), Vec::new(), None, BTreeMap::new());
@@ -31,6 +32,10 @@ pub(super) async fn measure(
             continue;
         };
         let (name, host) = (part.name.clone(), state.hostname(node));
+        warnings.extend(space.missing.iter().map(|path| {
+            let path = format!("{name}/{}", path.display());
+            format!("excluded path {path} does not exist on {host}: check its spelling")
+        }));
         let needed: &mut u64 = disks.entry((node, space.disk)).or_default();
         *needed += space.needed;
         if *needed > space.free {

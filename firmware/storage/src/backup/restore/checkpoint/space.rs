@@ -30,7 +30,7 @@ const FULL_INODES: u64 = 8;
 const GROWTH_BYTES: u64 = 128 << 20;
 
 /// Whether a checkpoint fits.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct CheckpointSpace {
     /// The bytes that it takes.
     pub needed: u64,
@@ -38,6 +38,9 @@ pub struct CheckpointSpace {
     pub free: u64,
     /// Identifies that file system on its node.
     pub disk: u64,
+    /// The excluded paths that do not exist.
+    #[serde(default)]
+    pub missing: Vec<PathBuf>,
 }
 
 impl Store {
@@ -48,7 +51,7 @@ impl Store {
         let (space, disk) = (statvfs(target)?, fs::metadata(target)?.dev());
         let mut free = spare_bytes(&space);
         if !self.is_copied() {
-            return Ok(CheckpointSpace { needed: 0, free, disk });
+            return Ok(CheckpointSpace { needed: 0, free, disk, missing: Vec::new() });
         }
         let (mut needed, mut inodes, mut linked) = (2 * BALLAST_BYTES, 0, BTreeSet::new());
         let deadline = Instant::now() + MEASURE_TIMEOUT;
@@ -71,7 +74,9 @@ impl Store {
         } else if lacks_inodes(&space, inodes + RESERVE_INODES) {
             return Err(refusal(&format!("the disk has too few inodes for {inodes} more files")));
         }
-        Ok(CheckpointSpace { needed, free, disk })
+        let mut missing = self.excluded.clone();
+        missing.retain(|path| fs::symlink_metadata(target.join(path)).is_err());
+        Ok(CheckpointSpace { needed, free, disk, missing })
     }
 
     pub(super) fn is_full(&self) -> io::Result<bool> {
