@@ -92,6 +92,7 @@ impl Boards {
             dial: self.fabric.dial(node(number)),
             trusts: Arc::new(|_| true),
             managers: Arc::new(move || managers.clone()),
+            reported_time: Arc::new(Timestamp::default),
             wall_clock: Arc::new(|| {
                 Timestamp::default() + SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
             }),

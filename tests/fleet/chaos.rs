@@ -3,7 +3,7 @@
 //! once and exactly the desired tasks running.
 
 mod clients;
-mod clock;
+pub(crate) mod clock;
 mod faults;
 mod ledger;
 mod rest;

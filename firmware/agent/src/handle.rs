@@ -11,7 +11,7 @@ use std::{
 
 use bramble_cluster::{
     AssignedTask, Assignment, ClusterId, Content, DocumentId, Generation, NetworkMap,
-    NodeDescription, NodeId, TaskId, Vitals,
+    NodeDescription, NodeId, TaskId, Timestamp, Vitals,
 };
 use bramble_containers::{ContainerStatus, Keeper, LogError, LogQuery, LogReader};
 use bramble_host::{Sensors, Sources};
@@ -159,8 +159,8 @@ impl Agent {
         let surroundings = tell_more(surroundings, keys.clone(), devices.clone());
         let described = (surroundings.describe)();
         let board = BoardFacts::of(config.node, &described);
-        let reloads = Reloads::new(orders.subscribe(), keeper.clone(), board.clone());
         let (links, map) = (config.links, orders.maps().routing());
+        let reloads = Reloads::new(orders.subscribe(), keeper.clone(), board.clone(), map.clone());
         let (dial, platform) = (Arc::clone(&surroundings.blobs), described.platform.clone());
         let store = images.clone();
         let supply =
@@ -249,6 +249,11 @@ impl Agent {
     /// The leader, while a session is open.
     pub fn leader(&self) -> Option<NodeId> {
         self.0.orders.subscribe().borrow().leader
+    }
+
+    /// The cluster time, once a leader has reported it.
+    pub fn cluster_time(&self) -> Option<Timestamp> {
+        self.0.orders.cluster_now()
     }
 
     /// The latest sensor readings.

@@ -108,6 +108,11 @@ impl Orders {
         self.word().confirmed_at
     }
 
+    /// The cluster time, once a leader has reported it.
+    pub(crate) fn cluster_now(&self) -> Option<Timestamp> {
+        self.word().clocks.map(|(cluster, board)| cluster + self.now().since(board))
+    }
+
     /// Converts node time to cluster time.
     pub(crate) fn cluster_time(&self, at: Timestamp) -> Timestamp {
         match self.word().clocks {

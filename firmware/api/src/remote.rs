@@ -104,7 +104,7 @@ fn any_credentials(
 ) -> Option<(Access, BoxFuture<'static, ()>)> {
     let shown = stream.get_ref().1.peer_certificates()?.first()?;
     let certificate = AccessCertificate::read(shown)?;
-    let access = certificate.find(&maps.borrow().accesses, clock.now())?.clone();
+    let access = certificate.find(&maps.borrow().accesses, clock.credential_time())?.clone();
     let name = access.name.clone();
     let ended = ended(certificate, maps.clone(), clock.clone());
     let end = ended.inspect(move |()| {
@@ -138,7 +138,7 @@ async fn ended(
     clock: Clock,
 ) {
     loop {
-        let now = clock.now();
+        let now = clock.credential_time();
         let access = certificate.find(&maps.borrow_and_update().accesses, now).cloned();
         let Some(access) = access else { return };
         tokio::select! {

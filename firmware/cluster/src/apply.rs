@@ -3,12 +3,14 @@
 mod accesses;
 mod acme;
 mod authority;
+mod clock;
 mod disks;
 mod documents;
 mod guests;
 mod images;
 mod ingress;
 mod networks;
+mod node_names;
 mod nodes;
 mod offsite;
 mod operations;
@@ -62,6 +64,10 @@ impl ClusterState {
         match command {
             Command::Found { cluster, node } => self.found(cluster, node, stamp),
             Command::AdmitNode(admission) => self.admit_node(admission, stamp),
+            Command::AdmitNamedNode(admission, name) => {
+                self.admit_named_node(admission, name, stamp)
+            }
+            Command::RenameNode(id, name) => self.rename_node(*id, name, stamp),
             Command::UpdateNode { id, version, spec } => {
                 self.update_node(*id, *version, spec, stamp)
             }
@@ -109,6 +115,12 @@ impl ClusterState {
             Command::RemoveAccess { id } => self.remove_access(*id),
             Command::SetOwnerPassword { password, is_visitors } => {
                 self.set_owner_password(password, *is_visitors, stamp)
+            }
+            Command::SwapOwnerPassword(expected, password) => {
+                if self.owner_password() != expected.as_deref() {
+                    return Err(Rejection::invalid("admin password", "a password is already set"));
+                }
+                self.set_owner_password(password, false, stamp)
             }
             Command::CreateNetwork { id, spec } => {
                 validate::name("name", &spec.name)?;
@@ -158,6 +170,9 @@ impl ClusterState {
                 self.set_registry_login(registry, credentials, replaces, stamp)
             }
             Command::RemoveRegistryLogin(registry) => Ok(self.remove_registry_login(registry)),
+            Command::StepClock { from, to, running_since } => {
+                Ok(self.step_clock((*from, *to), *running_since, stamp))
+            }
             Command::SetStackOwner { name, owner } => self.set_stack_owner(name, *owner),
             Command::SetStackStopped { name, is_stopped } => {
                 self.set_stack_stopped(name, *is_stopped, stamp)

@@ -386,6 +386,22 @@ pub enum Command {
     },
     /// Removes the login of a registry.
     RemoveRegistryLogin(String),
+    /// Records that the leader steps the cluster clock. See [`crate::Feature::ClockSteps`].
+    StepClock {
+        /// The time before the step.
+        from: Timestamp,
+        /// The time after it.
+        to: Timestamp,
+        /// Since when the cluster has been running on the clock that was behind.
+        running_since: Timestamp,
+    },
+    /// Sets the admin password to the second hash, provided that it still is the first.
+    SwapOwnerPassword(Option<Box<PasswordHash>>, Box<PasswordHash>),
+    /// [`Command::AdmitNode`] that gives a new node a unique host name: the requested one or, if
+    /// that is empty, its own, with a suffix if necessary.
+    AdmitNamedNode(Box<NodeAdmission>, String),
+    /// Changes a node's host name, and records the former one.
+    RenameNode(NodeId, String),
 }
 
 /// A node to admit.

@@ -56,6 +56,7 @@ impl ClusterState {
             guests: _,
             os_rollout: _,
             operations: _,
+            clock_steps: _,
             // A restored cluster must not write to the repository of one that may still run.
             offsite: _,
             // Derived.

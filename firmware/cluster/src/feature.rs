@@ -47,8 +47,16 @@ pub enum Feature {
     ComposeTasks,
     /// Updates with a checkpoint, and services that are closed to clients.
     Updates,
+    /// Recorded steps of the cluster clock.
+    ClockSteps,
     /// Stored registry logins.
     RegistryLogins,
+    /// The time zone, MQTT and update settings of the cluster.
+    Settings,
+    /// Host names that the cluster assigns, and rejected pending nodes.
+    NodeNames,
+    /// Passwords from Raspberry Pi Imager, and claims after the cluster's first hour.
+    FirstPassword,
 }
 
 /// A member's release lacks a feature.
@@ -79,7 +87,18 @@ impl Feature {
                 Command::Disk(crate::DiskCommand::Remove(String::new()))
             }
             Self::Updates => Command::SetUpdateSettings(String::new(), Box::default()),
+            Self::ClockSteps => {
+                let at = crate::Timestamp::default();
+                Command::StepClock { from: at, to: at, running_since: at }
+            }
             Self::RegistryLogins => Command::RemoveRegistryLogin(String::new()),
+            Self::FirstPassword => Command::SwapOwnerPassword(None, Box::default()),
+            Self::NodeNames => Command::RenameNode(NodeId::from_random(0), String::new()),
+            Self::Settings => {
+                let settings = crate::settings::Settings([Default::default()].into());
+                let spec = crate::ClusterSpec { settings, ..Default::default() };
+                Command::UpdateCluster { version: Default::default(), spec }
+            }
             Self::Offsite => Command::Offsite(OffsiteCommand::Disable),
             Self::OffsiteVolumes => {
                 let volumes = [Default::default()].into();
@@ -127,7 +146,11 @@ impl fmt::Display for Feature {
             Self::Disks => "disks and shares",
             Self::ComposeTasks => "Compose's task life cycle",
             Self::Updates => "updates with a checkpoint",
+            Self::ClockSteps => "clock steps",
             Self::RegistryLogins => "stored registry logins",
+            Self::FirstPassword => "passwords from Raspberry Pi Imager",
+            Self::NodeNames => "renaming and rejecting nodes",
+            Self::Settings => "cluster settings",
             Self::Offsite => "off-site backups",
             Self::OffsiteVolumes => "off-site status for each volume",
             Self::Ingress => "ingress",

@@ -51,6 +51,7 @@ mod assignment;
 mod backup;
 mod cause;
 mod changes;
+mod clock_steps;
 mod cluster;
 mod cold_start;
 mod command;
@@ -89,6 +90,7 @@ mod running;
 mod sample;
 mod schedule;
 mod service;
+pub mod settings;
 mod sidecar;
 mod spec;
 mod stack;
@@ -118,6 +120,7 @@ pub use backup::{
 };
 pub use cause::chain;
 pub use changes::{Change, Changes};
+pub use clock_steps::ClockSteps;
 pub use cluster::{
     BoardKey, CertificateAuthority, Cluster, ClusterSpec, FormerAuthority, JoinSecrets, UnlockKey,
 };
@@ -153,15 +156,16 @@ pub use network_map::{
     NetworkMap, NetworkMapChange,
 };
 pub use node::{
-    Availability, DISKLESS_LABEL, DRAINED_LABEL, FULL_LABEL, Labels, Node, NodeDescription,
-    NodeSpec, NodeState, NodeStatus, PROBLEMS_LABEL, Platform, Resources, Role, TunnelKey,
+    Availability, DISKLESS_LABEL, DRAINED_LABEL, FORMER_NAMES_LABEL, FULL_LABEL, Labels,
+    MODEL_LABEL, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, PROBLEMS_LABEL, Platform,
+    Resources, Role, TunnelKey,
 };
 pub use offsite::{Offsite, OffsiteCommand, OffsiteReport, OffsiteRepository, OffsiteSettings};
 pub use os_rollout::{
     AvailabilityChange, OsRollout, OsRolloutCommand, OsRolloutState, OsStep, UpdatingNode,
 };
 pub use own_registry::{REGISTRY_PORT, REGISTRY_PORT_ALWAYS};
-pub use owner::{FIRST_VISIT, PasswordHash};
+pub use owner::{DASHBOARD_PORT, FIRST_VISIT, PasswordHash};
 pub use prefetch::{
     Prefetch, PrefetchCommand, PrefetchOrder, PrefetchPurpose, PrefetchReport, PrefetchState,
 };
@@ -170,7 +174,7 @@ pub use protection::{BackupPolicy, PathImport, Protection, ProtectionCommand, St
 pub use rejection::{Applied, Kind, Outcome, Rejection};
 pub use restore::{ClusterBackup, ClusterContent, RestoreStep};
 pub use running::Replicas;
-pub use schedule::{SCHEDULE_LABEL, Schedule, TIME_ZONE_LABEL};
+pub use schedule::{CLUSTER_ZONE_KEY, SCHEDULE_LABEL, Schedule, TIME_ZONE_LABEL};
 pub use service::{
     Endpoint, EndpointMode, EndpointSpec, FailureAction, PortConfig, PortProtocol, PublishMode,
     Service, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,

@@ -65,6 +65,7 @@ struct Snapshot {
     protection: Option<Arc<crate::Protection>>,
     disks: Arc<crate::DiskSpecs>,
     registry_logins: Vec<Arc<RegistryLogin>>,
+    clock_steps: Arc<crate::ClockSteps>,
 }
 
 impl Vocabulary {
@@ -111,6 +112,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         protection,
         disks,
         registry_logins,
+        clock_steps,
         index: _,
         last_origin: _,
     } = state;
@@ -142,6 +144,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         operations: Arc::clone(operations),
         protection: protection.clone(),
         disks: Arc::clone(disks),
+        clock_steps: Arc::clone(clock_steps),
         registry_logins: registry_logins.values().cloned().collect(),
     }
 }
@@ -177,6 +180,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         protection,
         disks,
         registry_logins,
+        clock_steps,
     } = format::decode_whole(bytes)?;
     let mut state = ClusterState {
         version,
@@ -197,6 +201,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         operations,
         protection,
         disks,
+        clock_steps,
         registry_logins: registry_logins.into_iter().map(|it| (it.registry.clone(), it)).collect(),
         stacks: stacks.into_iter().map(|stack| (stack.name.clone(), stack)).collect(),
         // These are filled below, together with the index.

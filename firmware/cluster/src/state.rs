@@ -44,6 +44,7 @@ pub struct ClusterState {
     pub(crate) protection: Option<Arc<crate::Protection>>,
     pub(crate) disks: Arc<crate::DiskSpecs>,
     pub(crate) registry_logins: Objects<String, registry_login::RegistryLogin>,
+    pub(crate) clock_steps: Arc<crate::ClockSteps>,
     pub(crate) index: Index,
     /// That of the task that was created last: the next one may share it.
     pub(crate) last_origin: Option<Arc<Origin>>,
@@ -77,6 +78,7 @@ impl PartialEq for ClusterState {
             protection,
             disks,
             registry_logins,
+            clock_steps,
             index: _,
             last_origin: _,
         } = self;
@@ -102,6 +104,7 @@ impl PartialEq for ClusterState {
             && *operations == other.operations
             && *protection == other.protection
             && *disks == other.disks
+            && *clock_steps == other.clock_steps
             && *registry_logins == other.registry_logins
     }
 }
@@ -109,6 +112,11 @@ impl PartialEq for ClusterState {
 impl Eq for ClusterState {}
 
 impl ClusterState {
+    /// The periods that timeouts must not count.
+    pub const fn clock_steps(&self) -> &Arc<crate::ClockSteps> {
+        &self.clock_steps
+    }
+
     /// The number of the last entry applied.
     pub const fn version(&self) -> Version {
         self.version

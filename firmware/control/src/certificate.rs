@@ -6,7 +6,7 @@ use std::{convert::Infallible, net::IpAddr, sync::Arc, time::Duration};
 
 use bramble_cluster::{Digest, NetworkMap, Timestamp};
 use bramble_peering::{
-    access::{self, SERVER_LIFETIME, ServerKey},
+    access::{self, ServerKey},
     authority::{self, Authority, AuthorityError},
 };
 use rustls::{
@@ -42,7 +42,7 @@ fn sign(control: &Control, request: &CertificateRequest) -> Result<Option<String
     let Some(cluster) = state.cluster() else { return Ok(None) };
     let CertificateRequest { public_key, hostname, addresses } = request;
     let signed = Authority::load(&cluster.authority).and_then(|authority| {
-        authority.sign_server(public_key, hostname, addresses, (control.cluster.now)())
+        authority.sign_server(public_key, hostname, addresses, clocks(control))
     });
     // Cross-signed certificates follow, for clients that trust only a former CA.
     let signed = signed.map(|signed| signed + &access::pem(&authority::links(cluster)));
@@ -76,7 +76,7 @@ impl ServerCertificate {
         map: watch::Receiver<Arc<NetworkMap>>,
     ) -> Result<Infallible, AuthorityError> {
         let key = ServerKey::draw()?;
-        let mut last: Option<(CertificateRequest, Option<Digest>, Timestamp)> = None;
+        let mut last: Option<(CertificateRequest, Option<Digest>)> = None;
         loop {
             let description = control.node.facts().description;
             let own = description.addresses.iter().map(|address| address.ip());
@@ -88,16 +88,17 @@ impl ServerCertificate {
                 hostname: description.hostname,
                 addresses: own.chain(floating_ip).collect(),
             };
-            let now = (control.cluster.now)();
-            let is_current =
-                |(issued, by, at): &(CertificateRequest, Option<Digest>, Timestamp)| {
-                    *issued == request && *by == signer && now.since(*at) < SERVER_LIFETIME * 2 / 3
-                };
-            if !last.as_ref().is_some_and(is_current) {
+            // The signer's clock may have differed from this node's, so the certificate's dates count.
+            let is_fresh = self.0.borrow().as_ref().is_some_and(|certified| {
+                clocks(control).into_iter().all(|now| access::is_fresh(certified, now))
+            });
+            if !is_fresh
+                || last.as_ref().is_none_or(|(issued, by)| *issued != request || *by != signer)
+            {
                 match obtain(control, &key, &request).await {
                     Ok(certified) => {
                         self.0.send_replace(Some(Arc::new(certified)));
-                        last = Some((request, signer, now));
+                        last = Some((request, signer));
                     }
                     Err(error) => {
                         tracing::debug!(%error, "cannot obtain a certificate for this node yet")
@@ -107,6 +108,10 @@ impl ServerCertificate {
             sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+fn clocks(control: &Control) -> [Timestamp; 2] {
+    [(control.cluster.now)(), bramble_containers::now()]
 }
 
 async fn obtain(

@@ -8,11 +8,11 @@ use std::{convert::Infallible, time::Duration};
 
 use bramble_cluster::{
     Availability, Command, DRAINED_LABEL, Feature, NodeId, NodeState, OsRollout, OsRolloutCommand,
-    OsRolloutState, Role, Version, chain,
+    OsRolloutState, Role, Timestamp, Version, chain,
 };
 use bramble_planner::os_update::{Driver, Node, System};
 use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::{Control, ControlError, cluster::Cluster, leader_loop, os};
@@ -106,7 +106,7 @@ impl OsRollouts<'_> {
         loop {
             let started = self.wait_for(|rollout| Some(rollout?.started)).await?;
             warn(Vec::new());
-            let mut driver = Driver::default();
+            let (mut driver, began) = (Driver::default(), Instant::now());
             while let Some(rollout) = self.latest().filter(|it| it.started == started) {
                 if rollout.state == OsRolloutState::Stopped {
                     warn(vec![format!("OS update stopped: {}", rollout.message())]);
@@ -114,7 +114,7 @@ impl OsRollouts<'_> {
                 if !rollout.state.is_active() {
                     break;
                 }
-                if let Err(error) = self.step(&mut driver, &rollout, control).await {
+                if let Err(error) = self.step(&mut driver, began, &rollout, control).await {
                     warn!(error = chain(&error), "failed to record a step of the OS rollout");
                 }
                 sleep(Driver::INTERVAL).await;
@@ -125,14 +125,16 @@ impl OsRollouts<'_> {
     async fn step(
         &self,
         driver: &mut Driver,
+        began: Instant,
         rollout: &OsRollout,
         control: &Control,
     ) -> Result<(), ControlError> {
         let observed = self.observe(control).await;
         let state = self.0.state();
         let is_held = state.cluster().is_some_and(|cluster| cluster.spec.holds_updates);
-        let Some((command, reboot)) = driver.poll(rollout, observed, is_held, (self.0.now)())
-        else {
+        // The cluster clock may step.
+        let now = Timestamp::default() + began.elapsed();
+        let Some((command, reboot)) = driver.poll(rollout, observed, is_held, now) else {
             return Ok(());
         };
         if let OsRolloutCommand::Step { message, .. } = &command

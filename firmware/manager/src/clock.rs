@@ -2,17 +2,21 @@
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use bramble_cluster::Timestamp;
+use bramble_cluster::{Command, Timestamp};
+use bramble_planner::clock::resume;
 
-/// The leader's clock. Each term starts at the later of the wall clock and the last entry, then
-/// follows the monotonic clock. Wall clock steps have no effect within a term, and time never runs
-/// backwards across leaders.
+/// Reads a clock.
+type Source = Arc<dyn Fn() -> Timestamp + Send + Sync>;
+
+/// The leader's clock. Each term continues from the last known cluster time and follows the
+/// monotonic clock. Only the leader's loop steps it, and it never runs backwards.
 #[derive(Clone)]
 pub(crate) struct ClusterClock {
-    wall: Arc<dyn Fn() -> Timestamp + Send + Sync>,
+    wall: Source,
+    reported: Source,
     started: Arc<Mutex<Option<Start>>>,
 }
 
@@ -24,13 +28,33 @@ struct Start {
 }
 
 impl ClusterClock {
-    pub(crate) fn new(wall: Arc<dyn Fn() -> Timestamp + Send + Sync>) -> Self {
-        Self { wall, started: Arc::default() }
+    pub(crate) fn new(wall: Source, reported: Source) -> Self {
+        Self { wall, reported, started: Arc::default() }
     }
 
-    /// This node's wall clock time.
-    pub(crate) fn wall(&self) -> Timestamp {
-        (self.wall)()
+    /// The time on a node that does not lead.
+    pub(crate) fn estimate(&self) -> Timestamp {
+        let reported = (self.reported)();
+        if reported == Timestamp::default() { (self.wall)() } else { reported }
+    }
+
+    /// Steps the clock, unless another term has started.
+    pub(crate) fn step(&self, term: u64, length: Duration) {
+        let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(start) = started.as_mut().filter(|start| start.term == term) {
+            start.time = start.time + length;
+        }
+    }
+
+    /// The timestamp of a new entry. A new cluster starts at its first node's time.
+    pub(crate) fn stamp(
+        &self,
+        term: u64,
+        last_entry: Timestamp,
+        commands: &[Command],
+    ) -> Timestamp {
+        let is_first = matches!(commands.first(), Some(Command::Found { .. }));
+        self.now(term, if is_first { (self.wall)() } else { last_entry })
     }
 
     /// The time in this leader's `term`, given the timestamp of the last applied entry.
@@ -47,7 +71,8 @@ impl ClusterClock {
             }
             before => {
                 let before = before.map(|start| start.time + start.at.elapsed());
-                let time = self.wall().max(last_entry).max(before.unwrap_or_default());
+                let known = last_entry.max((self.reported)()).max(before.unwrap_or_default());
+                let time = resume(known, (self.wall)());
                 *started = Some(Start { term, at: Instant::now(), time });
                 time
             }
@@ -57,14 +82,12 @@ impl ClusterClock {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
     fn time_advances_after_a_leader_whose_clock_was_ahead() {
         let now = Timestamp::from_millis(1_000_000);
-        let clock = ClusterClock::new(Arc::new(move || now));
+        let clock = ClusterClock::new(Arc::new(move || now), Arc::new(move || now));
         assert_eq!(clock.now(1, Timestamp::default()), now);
         // The previous leader's entry is applied after this node has become leader.
         let ahead = now + Duration::from_secs(3_600);

@@ -116,6 +116,8 @@ pub struct ConsensusConfig {
     pub managers: Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>,
     /// This node's wall clock.
     pub wall_clock: Arc<dyn Fn() -> Timestamp + Send + Sync>,
+    /// The cluster time according to the last leader, or zero if none has reported it.
+    pub reported_time: Arc<dyn Fn() -> Timestamp + Send + Sync>,
     /// Runs Raft and its outgoing connections, whichever runtime calls the consensus.
     pub runtime: Handle,
 }
@@ -180,7 +182,7 @@ impl Inner {
         if leadership.is_leader_here {
             self.clock.now(leadership.term, last_entry)
         } else {
-            self.clock.wall().max(last_entry)
+            self.clock.estimate().max(last_entry)
         }
     }
 
@@ -224,7 +226,7 @@ impl Consensus {
                 runtime: config.runtime,
                 reachability,
                 view,
-                clock: ClusterClock::new(config.wall_clock),
+                clock: ClusterClock::new(config.wall_clock, config.reported_time),
                 last_instant: LastInstant::default(),
                 state: watch::Sender::new(Arc::default()),
                 leadership: watch::Sender::new(Leadership::default()),
@@ -300,6 +302,10 @@ impl Consensus {
     /// caller should then exit the process.
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
         self.inner.failure.subscribe()
+    }
+
+    pub(crate) fn clock(&self) -> &ClusterClock {
+        &self.inner.clock
     }
 
     /// The cluster time. Only the leader's is written to the log.

@@ -30,6 +30,8 @@ struct Book {
     /// The leader's term, or 0 if this node is not the leader.
     term: u64,
     leading_since: Timestamp,
+    /// Where the clock's latest step in this term ended.
+    stepped_to: Timestamp,
     former_leader: Option<NodeId>,
     nodes: BTreeMap<NodeId, Known>,
     sessions: u64,
@@ -78,6 +80,17 @@ impl Contacts {
         self.changed();
     }
 
+    /// Moves all times forward, so that a step of the clock does not count as silence. Call it
+    /// before the step.
+    pub(crate) fn shift(&self, now: Timestamp, length: Duration) {
+        let mut book = self.book();
+        book.stepped_to = now + length;
+        book.leading_since = book.leading_since + length;
+        for known in book.nodes.values_mut() {
+            known.contact.last_heard = known.contact.last_heard + length;
+        }
+    }
+
     /// Ends `term`.
     pub(crate) fn end(&self, term: u64) {
         let mut book = self.book();
@@ -105,6 +118,8 @@ impl Contacts {
         if book.term < term {
             book.enter(term, now);
         }
+        // The caller may have read the clock just before a step.
+        let now = book.stepped_to.max(now);
         if let Some(known) = book.nodes.get(&node) {
             let is_alive =
                 known.contact.is_connected && now.since(known.contact.last_heard) < ALIVE;

@@ -84,7 +84,8 @@ impl Manager {
         tasks.spawn(directory::follow_successor(consensus.clone(), peering.clone()));
         tasks.spawn(locking::run(consensus.clone()));
         let contacts = Contacts::new();
-        let leader = Leader::new(ConsensusHandle::of(&consensus), contacts.clone());
+        let leader = Leader::new(ConsensusHandle::of(&consensus), contacts.clone())
+            .with_clocks(consensus.clock().clone(), peering.clock().clone());
         let decisions = leader.decisions();
         tasks.spawn(async { match leader.run().await {} });
         let (sessions, own) = mpsc::channel(OWN_SESSIONS);
@@ -242,6 +243,7 @@ impl Manager {
 }
 
 pub(crate) fn consensus_config(folder: PathBuf, peering: &Peering) -> ConsensusConfig {
+    let clock = peering.clock().clone();
     let (managing, dating, trusting) = (peering.clone(), peering.clone(), peering.clone());
     ConsensusConfig {
         node: peering.node_id(),
@@ -256,6 +258,7 @@ pub(crate) fn consensus_config(folder: PathBuf, peering: &Peering) -> ConsensusC
         }),
         managers: Arc::new(move || managers(&managing)),
         wall_clock: Arc::new(move || dating.clock().now()),
+        reported_time: Arc::new(move || clock.cluster_time().unwrap_or_default()),
         runtime: peering.raft_runtime().clone(),
     }
 }

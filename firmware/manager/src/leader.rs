@@ -7,7 +7,11 @@
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use bramble_cluster::{Applied, Command, NodeId, Timestamp};
-use bramble_planner::{Plan, Planner};
+use bramble_peering::Clock;
+use bramble_planner::{
+    Heard, Plan, Planner,
+    clock::{Step, plan_step, running_since},
+};
 use futures_util::future::BoxFuture;
 use tokio::{
     sync::watch,
@@ -16,6 +20,7 @@ use tokio::{
 
 use crate::{
     Leadership,
+    clock::ClusterClock,
     consensus::{COMMIT_TIMEOUT, VotersError},
     consensus_handle::ConsensusHandle,
     contacts::Contacts,
@@ -35,6 +40,9 @@ const VOTERS_PAUSE: Duration = Duration::from_secs(1);
 /// Proposal timeout. The next round plans again.
 const PROPOSAL: Duration = COMMIT_TIMEOUT;
 
+/// The time for extended credentials to reach the nodes before the clock steps.
+const MAP_DELAY: Duration = Duration::from_millis(300);
+
 /// A voter change in progress.
 type VotersChange = BoxFuture<'static, (BTreeSet<NodeId>, Result<(), VotersError>)>;
 
@@ -46,6 +54,8 @@ pub(crate) struct Leader {
     edges: watch::Receiver<u64>,
     voters_change: Option<VotersChange>,
     voters_again_at: Instant,
+    /// The cluster clock, and the nodes' clocks that it follows.
+    clocks: Option<(ClusterClock, Clock)>,
 }
 
 impl Leader {
@@ -58,7 +68,13 @@ impl Leader {
             edges,
             voters_change: None,
             voters_again_at: Instant::now(),
+            clocks: None,
         }
+    }
+
+    /// Makes the `cluster` clock follow those of the `nodes`.
+    pub(crate) fn with_clocks(self, cluster: ClusterClock, nodes: Clock) -> Self {
+        Self { clocks: Some((cluster, nodes)), ..self }
     }
 
     /// A handle to this loop's decision history.
@@ -103,6 +119,9 @@ impl Leader {
             self.edges.borrow_and_update();
             let heard = self.contacts.heard(self.consensus.me, leadership.voters.clone());
             let now = self.consensus.now();
+            if self.step_clock(&leadership, &heard, now).await {
+                continue;
+            }
             let Plan { commands, voters, reasons, wake_at } = planner.plan(&state, &heard, now);
             for reason in &reasons {
                 tracing::debug!(subject = ?reason.subject, "{}", reason.text);
@@ -123,6 +142,36 @@ impl Leader {
             }
             self.wait(wake_at, pause).await;
         }
+    }
+
+    /// Steps the cluster clock if it is behind. Returns whether it did.
+    async fn step_clock(&mut self, leadership: &Leadership, heard: &Heard, now: Timestamp) -> bool {
+        let Some((cluster, nodes)) = self.clocks.clone() else { return false };
+        let mut known = nodes.members();
+        known.insert(self.consensus.me, nodes.own());
+        known.retain(|_, time| nodes.is_plausible(*time));
+        let connected = heard.contacts.iter().filter(|(_, contact)| contact.is_connected);
+        // Without a quorum, the leader's clock could be a majority of one.
+        let managers =
+            if leadership.reaches_majority() { &leadership.reachable } else { &leadership.voters };
+        let present = BTreeSet::from_iter(connected.map(|(node, _)| node).chain(managers));
+        let clocks = present.into_iter().map(|node| *known.get(node).unwrap_or(&now)).collect();
+        let state = self.consensus.state();
+        let since = nodes.first_cluster_time().map(|at| running_since(&state, heard.leader, at));
+        let step = plan_step(&state, clocks, since, now);
+        let Some(Step { length, record }) = step else { return false };
+        if let Some(record) = record {
+            if !self.propose(leadership.term, vec![record]).await {
+                return false;
+            }
+            if state.accesses() != self.consensus.state().accesses() {
+                sleep(MAP_DELAY).await;
+            }
+        }
+        self.contacts.shift(self.consensus.now(), length);
+        cluster.step(leadership.term, length);
+        tracing::info!(seconds = length.as_secs(), "advanced the cluster clock");
+        true
     }
 
     /// Proposes the planned commands. Returns whether any took effect.

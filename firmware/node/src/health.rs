@@ -1,5 +1,6 @@
 //! Health warnings: faults that the administrator should know about, and that do not stop the node.
 
+pub mod clock;
 pub mod cluster;
 pub mod disk;
 pub mod host;

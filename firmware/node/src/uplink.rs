@@ -34,7 +34,7 @@ pub async fn run(
         warn!(%error, "failed to free the memory of the unused Wi-Fi supplicant");
     }
     let reporting = report(status.subscribe(), &warnings);
-    let synchronizing = clock::synchronize(&config.time.servers, status.subscribe());
+    let synchronizing = clock::synchronize(&config.time.servers, status.subscribe(), &warnings);
     tokio::select! {
         ended = uplink::run(settings, status) => ended,
         never = reporting => match never {},

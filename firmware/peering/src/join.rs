@@ -54,7 +54,7 @@ const RETRY_EXPIRED: Duration = Duration::from_secs(2);
 const LAGGING: Duration = Duration::from_millis(500);
 /// Minimum delay between renewal steps.
 const BREATH: Duration = Duration::from_millis(100);
-/// Maximum sleep, because the clock may jump.
+/// Maximum sleep.
 const LOOK_AGAIN: Duration = Duration::from_secs(3_600);
 
 /// Joining or certificate renewal failed.
@@ -336,12 +336,14 @@ impl Renewal {
         let trust = &self.dialer.trust;
         let (mut membership, mut authority) = (trust.membership(), trust.authority());
         loop {
+            let stepped = trust.clock().stepped();
             let pause = self.step().await.max(BREATH);
             // Ignore the change caused by this renewal.
             membership.mark_unchanged();
             // The senders cannot close while this loop holds `trust`.
             tokio::select! {
                 () = sleep(pause) => {}
+                () = stepped => {}
                 _ = membership.changed() => sleep(BREATH).await,
                 _ = authority.changed() => {}
             }

@@ -119,6 +119,7 @@ impl Planner {
             || state.networks() != self.state.networks()
             || state.protection() != self.state.protection()
             || state.disks() != self.state.disks()
+            || state.clock_steps() != self.state.clock_steps()
         {
             *self = Self { leading_since: heard.leading_since, ..Self::default() };
         }

@@ -1,10 +1,14 @@
 //! A plan under construction.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use bramble_cluster::{
-    ClusterState, Command, DesiredState, Restarts, Service, ServiceId, Slot, Task, TaskCause,
-    TaskId, Timestamp, limits,
+    ClockSteps, ClusterState, Command, DesiredState, Restarts, Service, ServiceId, Slot, Task,
+    TaskCause, TaskId, Timestamp, limits,
 };
 
 use crate::plan::{Plan, Reason, Subject};
@@ -25,6 +29,7 @@ pub(crate) struct Draft<'a> {
     withdrawn: BTreeSet<TaskId>,
     requests: BTreeMap<(ServiceId, Slot), Request<'a>>,
     creations_left: usize,
+    clock_steps: Arc<ClockSteps>,
 }
 
 /// A task that the orchestrator wants; the scheduler finds its place.
@@ -44,6 +49,7 @@ impl<'a> Draft<'a> {
             now,
             restless: BTreeSet::new(),
             timers: 0,
+            clock_steps: Arc::clone(state.clock_steps()),
             commands: Vec::new(),
             last: Vec::new(),
             reasons: Vec::new(),
@@ -115,6 +121,11 @@ impl<'a> Draft<'a> {
             self.wake_at(instant);
         }
         instant <= self.now
+    }
+
+    /// [`Self::is_due`] for a timeout, which does not count steps of the clock.
+    pub(crate) fn has_elapsed(&mut self, start: Timestamp, timeout: Duration) -> bool {
+        self.is_due(self.clock_steps.deadline(start, timeout))
     }
 
     /// Stops a task and keeps it as history, or removes it if it was never assigned.

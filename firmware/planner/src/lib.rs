@@ -49,11 +49,14 @@
 
 pub mod backup;
 pub mod certificates;
+pub mod claim;
+pub mod clock;
 pub mod disks;
 pub mod founding;
 pub mod health;
 pub mod ingress;
 pub mod node;
+pub mod node_changes;
 pub mod operation;
 pub mod os_update;
 pub mod prefetch;

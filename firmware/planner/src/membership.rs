@@ -137,7 +137,7 @@ fn is_dead(board: &Board<'_>, draft: &mut Draft<'_>) -> bool {
     let status = &board.node.status;
     board.state == NodeState::Down
         && status.state == NodeState::Down
-        && draft.is_due(status.since + DEAD_AFTER)
+        && draft.has_elapsed(status.since, DEAD_AFTER)
 }
 
 /// A non-voter must be ready to be promoted.

@@ -128,7 +128,7 @@ fn orphan_lost(view: &View<'_>, draft: &mut Draft<'_>) {
         if board.state != NodeState::Down || status.state != NodeState::Down {
             continue;
         }
-        if !draft.is_due(status.since + ORPHAN_AFTER) {
+        if !draft.has_elapsed(status.since, ORPHAN_AFTER) {
             release_networks(view, board.id, draft);
             continue;
         }

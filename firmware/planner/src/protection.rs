@@ -111,7 +111,7 @@ fn target_changes(
                 && state.scheduled_member(service).is_none()
         });
         if needs_target {
-            let is_lost = |down_since: Timestamp| draft.is_due(down_since + REBUILD_AFTER);
+            let is_lost = |down_since: Timestamp| draft.has_elapsed(down_since, REBUILD_AFTER);
             let target =
                 choose_target(state, &volumes, protection.targets.get(application), is_lost);
             wanted.extend(target.map(|target| (application, target)));
@@ -141,7 +141,9 @@ pub(crate) fn choose_target(
         let copies = volumes.iter().filter(|volume| volume.nodes().any(|holder| holder == node.id));
         (primaries(node), copies.count(), &node.description.hostname)
     });
-    match (nodes().find(|node| Some(&target(node)) == current), best) {
+    let was_target = |name: &str| Some(&format!("{name}/{TARGET_VOLUME}:")) == current;
+    let renamed = || nodes().find(|node| node.former_names().any(was_target));
+    match (nodes().find(|node| Some(&target(node)) == current).or_else(renamed), best) {
         (Some(kept), Some(best)) if primaries(best) < primaries(kept) => Some(target(best)),
         (Some(kept), Some(best))
             if kept.status.state == NodeState::Down && is_lost(kept.status.since) =>

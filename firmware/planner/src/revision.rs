@@ -103,7 +103,7 @@ impl<'a> Judge<'a> {
 
     pub(crate) fn stack(&mut self, name: &str) -> Verdict {
         // A new global service has no tasks to wait for until the leader has planned once.
-        let (state, least) = (self.state, self.after(self.deployed.1 + STEADY));
+        let (state, least) = (self.state, self.after(self.deployed.1, STEADY));
         state.services_of(name).map(|service| self.service(service)).fold(least, Ord::max)
     }
 
@@ -177,15 +177,15 @@ impl<'a> Judge<'a> {
                     if self.monitors { service.spec.update.monitor } else { Duration::ZERO };
                 let steady = if task.restarts.in_a_row > 0 { GOOD_RUN } else { STEADY };
                 if crash_loop(self.state, self.now, task).is_some() {
-                    return self.after(self.now + GOOD_RUN);
+                    return self.after(self.now, GOOD_RUN);
                 }
-                self.after(task.started_at.unwrap_or(status.since) + steady.max(monitor))
+                self.after(task.started_at.unwrap_or(status.since), steady.max(monitor))
             }
             _ if (task.node.is_none() || status.is_slow_start())
                 && !status.error.is_empty()
                 && !status.error.starts_with("waits for ") =>
             {
-                match self.is_due(task.updated_at.max(self.deployed.1) + FAILURE_TIMEOUT) {
+                match self.is_due(task.updated_at.max(self.deployed.1), FAILURE_TIMEOUT) {
                     true => Verdict::Failed(failure()),
                     false => Verdict::Failing(failure()),
                 }
@@ -206,14 +206,19 @@ impl<'a> Judge<'a> {
         let first_exit =
             task.spec.restart.window.map_or(task.restarts.window_since, |_| self.deployed.1);
         looped.max(task.restarts.in_a_row as usize + 1) >= FAILURES
-            && self.is_due(first_exit.max(self.deployed.1) + FAILURE_TIMEOUT)
+            && self.is_due(first_exit.max(self.deployed.1), FAILURE_TIMEOUT)
     }
 
-    fn after(&mut self, instant: Timestamp) -> Verdict {
-        if self.is_due(instant) { Verdict::Converged } else { Verdict::Waiting(String::new()) }
+    fn after(&mut self, start: Timestamp, timeout: Duration) -> Verdict {
+        if self.is_due(start, timeout) {
+            Verdict::Converged
+        } else {
+            Verdict::Waiting(String::new())
+        }
     }
 
-    fn is_due(&mut self, instant: Timestamp) -> bool {
+    fn is_due(&mut self, start: Timestamp, timeout: Duration) -> bool {
+        let instant = self.state.clock_steps().deadline(start, timeout);
         self.deadlines.extend((instant > self.now).then_some(instant));
         instant <= self.now
     }

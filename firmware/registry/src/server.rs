@@ -197,7 +197,7 @@ async fn authenticate(
     next: Next,
 ) -> Response {
     let access = bearer_token(request.headers()).and_then(|token| {
-        bramble_control::credentials::find(&maps.borrow().accesses, &token, clock.now())
+        bramble_control::credentials::find(&maps.borrow().accesses, &token, clock.credential_time())
             .map(|it| it.is_read_only)
     });
     let Some(is_read_only) = access else {

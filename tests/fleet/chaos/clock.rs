@@ -25,7 +25,7 @@ const CODE: [u8; 24] = [
 ];
 
 /// Advances a process's clock by `ahead` seconds. Fails if the process has exited.
-pub(super) fn set(process: u32, ahead: i64) -> io::Result<()> {
+pub(crate) fn set(process: u32, ahead: i64) -> io::Result<()> {
     let memory = File::options().read(true).write(true).open(format!("/proc/{process}/mem"))?;
     let maps = fs::read_to_string(format!("/proc/{process}/maps"))?;
     let read = |range: &Range<u64>| {

@@ -96,9 +96,10 @@ impl Driver<'_> {
     }
 
     fn plan(&self) -> Option<(Operation, Next)> {
-        let state = self.control.cluster.state();
+        // In this order, the state has every step that the clock has made.
+        let (now, state) = ((self.control.cluster.now)(), self.control.cluster.state());
         let operation = state.operation(self.id).filter(|operation| !operation.is_settled())?;
-        Some((operation.clone(), next_step(&state, operation, (self.control.cluster.now)())))
+        Some((operation.clone(), next_step(&state, operation, now)))
     }
 
     /// Completes when the step is no longer the next one, as after a cancellation or a lost node.

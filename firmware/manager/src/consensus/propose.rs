@@ -233,7 +233,7 @@ impl Consensus {
                 return Err(Refusal::NotLeader(self.inner.leadership.borrow().leader));
             }
             self.find_room(&running, &commands).await?;
-            let at = self.inner.clock.now(term, self.inner.last_instant.get());
+            let at = self.inner.clock.stamp(term, self.inner.last_instant.get(), &commands);
             let proposal = Proposal(Arc::new(Entry { at, commands: commands.clone() }));
             let proposal = Payload::Entry(proposal);
             let result = self.await_commit(running.raft.client_write(proposal)).await?;

@@ -4,12 +4,13 @@ use std::{
     convert::Infallible,
     io,
     net::IpAddr,
-    time::{Duration, SystemTime},
+    path::Path,
+    time::{Duration, Instant, SystemTime},
 };
 
 use bramble_host::{Places, clock};
 use bramble_network::{
-    sntp::{Fallback, Policy},
+    sntp::{AskError, Fallback, Policy},
     uplink::Status,
 };
 use tokio::{
@@ -17,6 +18,15 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tracing::{info, warn};
+
+use crate::HealthWarnings;
+
+/// The longest pause before the first answer. A router can take minutes to get online.
+const UNSET_PAUSE_MAX: Duration = Duration::from_secs(64);
+/// How long a board without an RTC waits for its first answer before it warns.
+const WARN_AFTER: Duration = Duration::from_secs(600);
+const WARNING: &str = "no time server answers, so dates, schedules and certificates may be wrong: \
+                       check the internet connection, or set `[time] servers`";
 
 /// Used if neither the configuration nor DHCP names a working time server.
 const DEFAULT_SERVERS: &[&str] =
@@ -27,10 +37,12 @@ const DEFAULT_SERVERS: &[&str] =
 pub(super) async fn synchronize(
     servers: &[String],
     mut status: watch::Receiver<Status>,
+    warnings: &HealthWarnings,
 ) -> Infallible {
     let mut policy = Policy::default();
     let mut fallback = Fallback::default();
     let mut has_logged_failure = false;
+    let mut unset_since = Some(Instant::now());
     loop {
         if status.wait_for(|status| !status.addresses.is_empty()).await.is_err() {
             std::future::pending::<()>().await;
@@ -40,7 +52,14 @@ pub(super) async fn synchronize(
             (egress(&status), groups(servers, &status))
         };
         let outcome = fallback.ask(&servers).await;
-        let verdict = policy.judge(&outcome);
+        let mut verdict = policy.judge(&outcome);
+        unset_since = unset_since.filter(|_| outcome.is_err());
+        if unset_since.is_some() && !matches!(outcome, Err(AskError::Unwelcome)) {
+            verdict.pause = verdict.pause.min(UNSET_PAUSE_MAX);
+        }
+        let is_unknown = unset_since.is_some_and(|since| since.elapsed() >= WARN_AFTER)
+            && !Path::new("/sys/class/rtc/rtc0").exists();
+        warnings.set("ntp", Vec::from_iter(is_unknown.then(|| WARNING.to_owned())));
         match outcome {
             Ok(sample) => {
                 has_logged_failure = false;

@@ -96,13 +96,14 @@ impl Authority {
         })
     }
 
-    /// Signs an API server certificate (PEM) for a key from [`ServerKey::public_key`].
+    /// Signs an API server certificate (PEM) for a key from [`ServerKey::public_key`]. It is
+    /// valid by both `clocks`, because either may be wrong.
     pub fn sign_server(
         &self,
         public_key: &str,
         hostname: &str,
         addresses: &[IpAddr],
-        now: Timestamp,
+        clocks: [Timestamp; 2],
     ) -> Result<String, AuthorityError> {
         let error =
             |source| AuthorityError::Sign { subject: format!("the API of {hostname}"), source };
@@ -123,9 +124,20 @@ impl Authority {
         parameters.distinguished_name = named(format!("Bramble API of {hostname}"));
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        let certificate = self.certify(parameters, &key, now, now + SERVER_LIFETIME);
+        let (earlier, later) = (clocks[0].min(clocks[1]), clocks[0].max(clocks[1]));
+        let certificate = self.certify(parameters, &key, earlier, later + SERVER_LIFETIME);
         Ok(pem(&certificate.map_err(error)?))
     }
+}
+
+/// Whether a server certificate is valid at `now` and not yet due for renewal.
+pub fn is_fresh(certified: &CertifiedKey, now: Timestamp) -> bool {
+    let parsed = certified.cert.first().and_then(|der| X509Certificate::from_der(der).ok());
+    let seconds = |at: Timestamp| (at.as_millis() / 1_000).cast_signed();
+    parsed.is_some_and(|(_, parsed)| {
+        parsed.validity().not_before.timestamp() <= seconds(now)
+            && seconds(now + SERVER_LIFETIME / 3) < parsed.validity().not_after.timestamp()
+    })
 }
 
 /// Whether `name` is valid as a DNS name in a certificate.
@@ -265,7 +277,7 @@ impl ClientCertVerifier for AccessVerifier {
     ) -> Result<ClientCertVerified, TlsError> {
         let read = AccessCertificate::read(certificate);
         let read = read.ok_or(TlsCertificateError::ApplicationVerificationFailure)?;
-        match read.find(&self.maps.borrow().accesses, self.clock.now()) {
+        match read.find(&self.maps.borrow().accesses, self.clock.credential_time()) {
             Some(_) => Ok(ClientCertVerified::assertion()),
             None => Err(TlsCertificateError::Revoked.into()),
         }

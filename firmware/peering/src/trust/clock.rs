@@ -21,6 +21,9 @@ const FIRMWARE_LIFE: Duration = Duration::from_secs(20 * 365 * 86_400);
 /// Smaller corrections are not logged, because every connection reports the time.
 const TOLERANCE: Duration = Duration::from_secs(60);
 
+/// How often [`Clock::stepped`] reads the clocks.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
 /// The later of the system time and the time that members report. A board without a battery-backed
 /// clock is behind after a power cut.
 ///
@@ -42,6 +45,8 @@ struct Heard {
     /// The time saved by a previous run, used until a member reports one.
     kept: Word,
     members: BTreeMap<NodeId, Word>,
+    /// The first and the latest cluster time that a leader reported to this process.
+    cluster: Option<(Timestamp, Word)>,
 }
 
 /// A clock reading: `time` at the monotonic instant `seen`.
@@ -74,7 +79,8 @@ impl Clock {
         let saved = private_file::read_cached(&path)?;
         let saved = saved.map_or(built_at, |Stored::V1 { at }| at);
         let time = if saved > latest_believable { built_at } else { saved.max(built_at) };
-        let heard = Mutex::new(Heard { kept: Word::new(time), members: BTreeMap::new() });
+        let heard =
+            Mutex::new(Heard { kept: Word::new(time), members: BTreeMap::new(), cluster: None });
         Ok(Self(Arc::new(Inner { path, latest_believable, heard })))
     }
 
@@ -84,15 +90,57 @@ impl Clock {
     }
 
     /// The local time to report to peers. Includes the saved time until a member reports one.
-    pub(crate) fn own(&self) -> Timestamp {
+    pub fn own(&self) -> Timestamp {
         let heard = self.heard();
         let kept = heard.members.is_empty().then(|| heard.kept.now());
         system_time().max(kept.unwrap_or_default())
     }
 
+    /// The other members' clocks, extrapolated from the last connection to each.
+    pub fn members(&self) -> BTreeMap<NodeId, Timestamp> {
+        self.heard().members.iter().map(|(node, word)| (*node, word.now())).collect()
+    }
+
+    /// Whether this firmware could be running at that time.
+    pub fn is_plausible(&self, time: Timestamp) -> bool {
+        time <= self.0.latest_believable
+    }
+
+    /// Records the cluster time that the leader reports.
+    pub fn follow(&self, time: Timestamp) {
+        let cluster = &mut self.heard().cluster;
+        *cluster = Some((cluster.map_or(time, |(first, _)| first), Word::new(time)));
+    }
+
+    /// The cluster time, once a leader has reported it.
+    pub fn cluster_time(&self) -> Option<Timestamp> {
+        self.heard().cluster.map(|(_, latest)| latest.now())
+    }
+
+    /// The time by which client credentials expire. The cluster clock dates them.
+    pub fn credential_time(&self) -> Timestamp {
+        self.cluster_time().unwrap_or_else(|| self.now())
+    }
+
+    /// The first cluster time that a leader reported.
+    pub fn first_cluster_time(&self) -> Option<Timestamp> {
+        self.heard().cluster.map(|(first, _)| first)
+    }
+
+    /// Completes once this clock or the cluster's has stepped forward since the call.
+    pub(crate) fn stepped(&self) -> impl Future<Output = ()> {
+        let read = move || [self.now(), self.cluster_time().unwrap_or_default()];
+        let before = read().map(Word::new);
+        async move {
+            while read().iter().zip(&before).all(|(now, word)| now.since(word.now()) < TOLERANCE) {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+
     /// Records a member's clock reading.
     pub(crate) fn learn(&self, member: NodeId, told: Timestamp) {
-        if told > self.0.latest_believable {
+        if !self.is_plausible(told) {
             return;
         }
         let before = self.now();

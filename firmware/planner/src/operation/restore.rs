@@ -76,7 +76,7 @@ impl Progress<'_> {
             let Some(since) = self.unavailable_since(part) else { continue };
             let subject =
                 format!("volume {} on {}", part.name, self.state.hostname(self.node(part)));
-            return Some(match self.now < since + NODE_TIMEOUT {
+            return Some(match self.state.clock_steps().elapsed(since, self.now) < NODE_TIMEOUT {
                 true => Next::Wait(format!("waiting for {subject}")),
                 false => Next::fail(format!("{subject} became unavailable")),
             });
@@ -144,7 +144,8 @@ impl Progress<'_> {
         }
         let starting = self.services().find(|service| !self.has_started(service));
         if let Some(service) = starting.filter(|_| warnings.is_empty()) {
-            if self.now < self.operation.updated_at + START_TIMEOUT {
+            if self.state.clock_steps().elapsed(self.operation.updated_at, self.now) < START_TIMEOUT
+            {
                 return Next::Wait(format!("starting {}", self.subject()));
             }
             let name = &service.spec.name;

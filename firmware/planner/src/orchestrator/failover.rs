@@ -108,7 +108,7 @@ pub(super) fn cancel(
         && !service.spec.mode.is_job()
         && task.spec.container.mounts.iter().all(|mount| mount.is_read_only);
     let is_starting = replacements.iter().all(|other| other.is_alive());
-    if may_overlap && is_starting && !draft.is_due(returned_at + RETURN_GRACE) {
+    if may_overlap && is_starting && !draft.has_elapsed(returned_at, RETURN_GRACE) {
         return true;
     }
     let name = slot_name(view, &task.service_name, task.slot);

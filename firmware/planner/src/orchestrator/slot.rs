@@ -178,11 +178,11 @@ pub(super) fn settle<'a>(
             newest.node.is_none()
                 && !update::is_dirty(view, service, newest)
                 && is_in_the_way(view, newest, elder)
-                && draft.is_due(newest.created_at + ROOM_PATIENCE)
+                && draft.has_elapsed(newest.created_at, ROOM_PATIENCE)
         } else {
             elder.status.state.is_terminal()
                 || newest.node.is_none()
-                || draft.is_due(newest.created_at + PATIENCE)
+                || draft.has_elapsed(newest.created_at, PATIENCE)
         };
         if is_over {
             draft.withdraw(elder);

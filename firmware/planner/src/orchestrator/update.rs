@@ -245,7 +245,7 @@ fn look_at<'t, 'a>(
             && task.spec_version == service.spec_version
             && task.created_at >= status.started_at
     };
-    let failed = tasks.iter().find(|task| is_of_roll_out(task) && has_failed(task, config));
+    let failed = tasks.iter().find(|task| is_of_roll_out(task) && has_failed(view, task, config));
     if let Some(task) = failed {
         progress.failed += 1;
         progress.last_failed = Some(task);
@@ -270,9 +270,9 @@ fn look_at<'t, 'a>(
         progress.busy += 1;
     } else if is_of_roll_out(newest) && newest.status.state == TaskState::Running {
         let started = newest.started_at.unwrap_or(newest.status.since);
-        if !draft.is_due(started + config.delay) {
+        if !draft.has_elapsed(started, config.delay) {
             progress.busy += 1;
-        } else if !draft.is_due(started + config.monitor) {
+        } else if !draft.has_elapsed(started, config.monitor) {
             progress.unsettled += 1;
         }
     } else if elder
@@ -285,7 +285,7 @@ fn look_at<'t, 'a>(
 
 /// Whether a task counts as a failure of the rollout that created it: it could not run, or ended
 /// within the monitored time.
-fn has_failed(task: &Task, config: &UpdateConfig) -> bool {
+fn has_failed(view: &View<'_>, task: &Task, config: &UpdateConfig) -> bool {
     // A rollback would interrupt a migration, and a pause would outlast a start that is only slow.
     if task.status.is_slow_start() {
         return config.failure_action == FailureAction::Rollback && !task.spec.writes_data();
@@ -298,8 +298,8 @@ fn has_failed(task: &Task, config: &UpdateConfig) -> bool {
         }
         _ => false,
     };
-    let ended = task.status.since;
-    has_ended_badly && task.started_at.is_none_or(|started| ended.since(started) <= config.monitor)
+    let run_time = |started| view.state.clock_steps().elapsed(started, task.status.since);
+    has_ended_badly && task.started_at.is_none_or(|started| run_time(started) <= config.monitor)
 }
 
 fn is_over_ratio(progress: &Progress<'_, '_>, config: &UpdateConfig) -> bool {

@@ -1,6 +1,6 @@
 //! Starts the controllers and the servers of a node.
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
+use std::{collections::BTreeSet, convert::Infallible, path::PathBuf, sync::Arc};
 
 use anyhow::{Context, Result};
 use bramble_api::{Client, Connections, Router, Socket};
@@ -13,8 +13,11 @@ use bramble_control::{
     os_rollout::{self, OsRollouts},
     volumes,
 };
-use bramble_dashboard::{DashboardCertificate, Listeners};
-use bramble_node::{authority, floating_ip, health, overlay_containers, web_ports};
+use bramble_dashboard::{AddressFilter, DashboardCertificate, Listeners};
+use bramble_host::Places;
+use bramble_node::{
+    admin_password, authority, floating_ip, health, overlay_containers, time_zone, web_ports,
+};
 use bramble_peering::Protocol;
 use bramble_storage::disks::Reports;
 use bramble_threads::JoinSet;
@@ -42,6 +45,7 @@ pub(super) fn start_controllers(
         tasks.spawn(floating_ip::offer(Arc::clone(control), address, warnings.clone()).map(Ok));
     }
     tasks.spawn(floating_ip::watch(agent.clone(), warnings.clone()).err_into());
+    tasks.spawn(health::clock::watch(agent.clone(), peering.clone(), warnings.clone()).map(Ok));
     tasks.spawn(health::publish(warnings.clone(), peering.clone()).err_into());
     let (data_dir, handles) =
         ([daemon.data_dir.clone(), daemon.layout().volumes()], (manager.clone(), peering.clone()));
@@ -80,9 +84,6 @@ pub(super) fn start_controllers(
     tasks.spawn(backups::offsite::run(Arc::clone(control), warner("offsite")).err_into());
     tasks.spawn(bramble_ingress::acme::run(Arc::clone(control), warner("certificates")).err_into());
     tasks.spawn(bramble_ingress::deployer::run(Arc::clone(control), warner("ingress")).err_into());
-    let (current, warn) = (agent.clone(), warner("proxy"));
-    tasks
-        .spawn(async move { Ok(bramble_ingress::reloader::run(current.wait().await, warn).await) });
     let (backups, warn) = (backups::local(control), warner("backups"));
     tasks.spawn(async move { Ok(backups.run(warn).await) });
     let (context, current, warn) = (Arc::clone(control), agent.clone(), warner("replication"));
@@ -98,6 +99,26 @@ pub(super) fn start_controllers(
     });
     let (context, warn) = (Arc::clone(control), warner(os_rollout::WARNING_SOURCE));
     tasks.spawn(async move { Ok(OsRollouts(&context.cluster).run(&context, warn).await?) });
+}
+
+/// Follows the cluster's time zone and checks for OS updates.
+pub(super) fn follow_settings(
+    daemon: &Daemon,
+    config: &Config,
+    Parts { agent, warnings, .. }: &Parts,
+    control: &Arc<Control>,
+    tasks: &mut Tasks,
+) {
+    if daemon.appliance {
+        tasks.spawn(
+            time_zone::follow(agent.clone(), daemon.data_dir.clone(), warnings.clone()).map(Ok),
+        );
+    }
+    if let Some(zone) = config.time.initial_zone.clone() {
+        tasks.spawn(time_zone::initialize(Arc::clone(control), zone).err_into());
+    }
+    let url = config.mqtt.as_ref().and_then(|mqtt| mqtt.updates.clone());
+    tasks.spawn(bramble_control::os::updates::run(Arc::clone(control), url).err_into());
 }
 
 /// Keeps the disks and shares mounted, also before the node has reached its cluster.
@@ -127,6 +148,7 @@ pub(super) fn serve_api(
     config: &Config,
     Parts { peering, agent, warnings, .. }: &Parts,
     control: &Arc<Control>,
+    certificate: &DashboardCertificate,
     socket: Arc<Socket>,
     tasks: &mut Tasks,
 ) -> Result<Router> {
@@ -144,7 +166,8 @@ pub(super) fn serve_api(
             warnings.clone(),
         ));
     }
-    let (local, peers, connections) = (router.clone(), router.clone(), Connections::default());
+    let (local, connections) = (router.clone(), Connections::default());
+    let peers = certificate.peer_routes().fallback_service(router.clone());
     tasks.spawn(async move { Ok(socket.serve(local).await) });
     tasks.spawn(async move {
         loop {
@@ -156,6 +179,53 @@ pub(super) fn serve_api(
     Ok(router)
 }
 
+/// Loads the dashboard's certificate, and keeps it and the ingress proxy current.
+pub(super) fn start_certificate(
+    daemon: &Daemon,
+    Parts { peering, agent, warnings, .. }: &Parts,
+    control: &Arc<Control>,
+    tasks: &mut Tasks,
+) -> Result<DashboardCertificate> {
+    let (hostname, proxy_dir) = (peering.description().hostname, daemon.layout().dashboard());
+    let certificate = DashboardCertificate::kept_in(
+        &daemon.data_dir.join(bramble_node::leave::DASHBOARD_CERTIFICATE),
+        &hostname,
+    )?;
+    certificate.export(&proxy_dir);
+    tasks.spawn(certificate.clone().share(Arc::clone(control), proxy_dir).map(Ok));
+    let (agent, warnings, fingerprint) =
+        (agent.clone(), warnings.clone(), certificate.fingerprint());
+    tasks.spawn(async move {
+        let warn = |texts| warnings.set("proxy", texts);
+        Ok(bramble_ingress::reloader::run(agent.wait().await, fingerprint, warn).await)
+    });
+    Ok(certificate)
+}
+
+/// A lab node's directory stands for its SD card.
+pub(super) fn password_sources(
+    daemon: &Daemon,
+    config: &Config,
+    disk: Option<PathBuf>,
+    was_member: bool,
+) -> admin_password::Sources {
+    let card = daemon.appliance.then(|| Places::default().card);
+    admin_password::Sources {
+        password: config.owner.password.clone(),
+        file: daemon.config.clone(),
+        card: card.or_else(|| is_lab_node(daemon).then(|| daemon.run_dir.clone())),
+        disk,
+        run_dir: daemon.run_dir.clone(),
+        data_dir: daemon.data_dir.clone(),
+        was_member,
+    }
+}
+
+/// Only `bramble lab` passes the hidden `--web-ports`.
+fn is_lab_node(daemon: &Daemon) -> bool {
+    daemon.web_ports && !daemon.appliance
+}
+
 /// Serves the dashboard if the remote API is enabled, and returns its certificate's fingerprint.
 pub(super) fn serve_dashboard(
     daemon: &Daemon,
@@ -163,19 +233,24 @@ pub(super) fn serve_dashboard(
     parts: &Parts,
     control: &Arc<Control>,
     api: Router,
+    certificate: DashboardCertificate,
     tasks: &mut Tasks,
-) -> Result<Option<String>> {
-    let hostname = &parts.peering.description().hostname;
-    let certificate = DashboardCertificate::kept_in(&daemon.data_dir.join("page"), hostname)?;
-    if let Err(error) = certificate.export(&daemon.layout().dashboard()) {
-        tracing::warn!(%error, "failed to write the dashboard certificate for the ingress proxy");
+) -> Option<watch::Receiver<String>> {
+    // A Linux host's name belongs to its own mDNS responder.
+    if daemon.web_ports {
+        let (agent, warnings) = (parts.agent.clone(), parts.warnings.clone());
+        tasks.spawn(async move {
+            let (agent, warn) = (agent.wait().await, |texts| warnings.set("mDNS name", texts));
+            Ok(bramble_network::announce_node_name(agent.node_id(), agent.routing_map(), warn)
+                .await)
+        });
     }
-    let Some(port) = config.api.listen.map(|address| address.port()) else { return Ok(None) };
+    let port = config.api.listen?.port();
     let fingerprint = certificate.fingerprint();
     let listeners = dashboard_listeners(daemon, parts, control, tasks);
     let serve = bramble_dashboard::serve(Arc::clone(control), api, port, certificate, listeners);
     tasks.spawn(serve.map(Ok));
-    Ok(Some(fingerprint))
+    Some(fingerprint)
 }
 
 /// A Linux host may have its own web server, so the dashboard never binds ports 80 and 443 there.
@@ -191,15 +266,21 @@ fn dashboard_listeners(
         let follow = web_ports::follow(agent.clone(), states, containers, links.subscribe(), free);
         tasks.spawn(follow.err_into());
     }
-    let (links, peering, agent) = (links.clone(), peering.clone(), agent.clone());
+    let lan = |with_gateway: bool| -> AddressFilter {
+        let (peering, agent) = (peering.clone(), agent.clone());
+        Arc::new(move |address| {
+            let ingress = agent.get().and_then(|it| it.routing_map().borrow().ingress.clone());
+            let lan = Lan::new([&peering.description()], &ingress.unwrap_or_default().trusted);
+            lan.contains(address) || (with_gateway && lan.routers.contains(&address))
+        })
+    };
+    let links = links.clone();
     Listeners {
         free_ports,
         proxy_dir: daemon.layout().dashboard(),
         is_container: Arc::new(move |address| links.has_address(address)),
-        is_on_lan: Arc::new(move |address| {
-            let ingress = agent.get().and_then(|it| it.routing_map().borrow().ingress.clone());
-            Lan::new([&peering.description()], &ingress.unwrap_or_default().trusted)
-                .contains(address)
-        }),
+        is_on_lan: lan(false),
+        // A lab's gateway is the computer that runs it.
+        may_claim: lan(is_lab_node(daemon)),
     }
 }

@@ -58,9 +58,8 @@ pub(crate) async fn try_version(control: &Arc<Control>, operation: &Operation) -
             }
             _ => observed.is_incomplete = true,
         }
-        if let Some(outcome) =
-            trial.observe(&control.cluster.state(), &work, &observed, (control.cluster.now)())
-        {
+        let now = (control.cluster.now)();
+        if let Some(outcome) = trial.observe(&control.cluster.state(), &work, &observed, now) {
             return outcome;
         }
     }

@@ -17,6 +17,7 @@ async fn start(folder: &std::path::Path) -> Consensus {
         dial: Arc::new(|_| Box::pin(async { Err(std::io::ErrorKind::NotFound.into()) })),
         trusts: Arc::new(|_| true),
         managers: Arc::new(Vec::new),
+        reported_time: Arc::new(Timestamp::default),
         wall_clock: Arc::new(|| Timestamp::from_millis(1_800_000_000_000)),
         runtime: tokio::runtime::Handle::current(),
     };

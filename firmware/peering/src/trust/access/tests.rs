@@ -83,7 +83,7 @@ impl Scene {
     fn certified(&self, addresses: &[IpAddr]) -> anyhow::Result<CertifiedKey> {
         let key = ServerKey::draw()?;
         let authority = Authority::load(&self.authority)?;
-        let signed = authority.sign_server(&key.public_key(), "pi-1", addresses, NOW)?;
+        let signed = authority.sign_server(&key.public_key(), "pi-1", addresses, [NOW; 2])?;
         Ok(key.certified(&(signed + &pem(&self.links)))?)
     }
 
@@ -241,7 +241,7 @@ fn invalid_host_names_are_omitted() -> anyhow::Result<()> {
         assert!(!is_domain(name), "{name}");
         let key = ServerKey::draw()?;
         let authority = Authority::load(&Scene::new()?.authority)?;
-        authority.sign_server(&key.public_key(), name, &[], NOW)?;
+        authority.sign_server(&key.public_key(), name, &[], [NOW; 2])?;
     }
     Ok(())
 }

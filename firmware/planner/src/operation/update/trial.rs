@@ -137,7 +137,7 @@ impl Trial {
             let tasks = BTreeSet::from_iter(tasks.map(|task| task.id));
             self.passing.take_if(|(known, _)| *known != tasks);
             let since = self.passing.get_or_insert((tasks, now)).1;
-            if now.since(since) >= work.monitor {
+            if state.clock_steps().elapsed(since, now) >= work.monitor {
                 return Some((
                     OperationStep::Commit,
                     services.iter().map(|service| evidence(work, service)).collect(),
@@ -151,7 +151,8 @@ impl Trial {
                 OperationStep::Fail { error, is_unreadable: false }
             }
             (None, Some((service, gap)))
-                if work.question.is_none() && now.since(work.taken_at) >= NOTICE_AFTER =>
+                if work.question.is_none()
+                    && state.clock_steps().elapsed(work.taken_at, now) >= NOTICE_AFTER =>
             {
                 OperationStep::Ask(format!(
                     "after 30 minutes, {}; it may still be migrating its data",
@@ -220,7 +221,7 @@ impl Trial {
             return None;
         };
         let (before, since) = self.window.get_or_insert_with(|| (observed.tasks.clone(), now));
-        let length = now.since(*since);
+        let length = state.clock_steps().elapsed(*since, now);
         if length >= WORK_WINDOW.min(work.idle_timeout / 2) {
             let has_worked = observed.tasks.iter().any(|(id, sample)| {
                 before.get(id).is_some_and(|old| {
@@ -250,7 +251,7 @@ impl Trial {
         });
         self.full_since = part.map(|_| self.full_since.unwrap_or(now));
         let name = &part?.name;
-        (now.since(self.full_since?) >= FULL_TIMEOUT)
+        (state.clock_steps().elapsed(self.full_since?, now) >= FULL_TIMEOUT)
             .then(|| format!("the disk of volume {name} has filled up"))
     }
 }

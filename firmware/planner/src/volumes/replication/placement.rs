@@ -171,14 +171,14 @@ impl<'a> Placement<'a> {
             return best().map(|it| it.id);
         };
         if let Some(since) = unusable_since(node, copy) {
-            return best().filter(|_| draft.is_due(since + REBUILD_AFTER)).map(|it| it.id);
+            return best().filter(|_| draft.has_elapsed(since, REBUILD_AFTER)).map(|it| it.id);
         }
         if home == Some(node.id) {
             return None;
         }
         if !self.can_run(node) && !node.node.spec.labels.contains_key(DRAINED_LABEL) {
             let better = best().filter(|it| self.can_run(it))?;
-            return draft.is_due(node.node.updated_at + REBUILD_AFTER).then_some(better.id);
+            return draft.has_elapsed(node.node.updated_at, REBUILD_AFTER).then_some(better.id);
         }
         // The group follows its newest copy, which may have replaced one that failed.
         let (newest, copy) =
