@@ -1,5 +1,6 @@
 //! Docker-style commands, one module per resource. Each command makes a request or two.
 
+mod archive;
 mod board;
 #[cfg(target_os = "linux")]
 mod card;
@@ -32,6 +33,7 @@ mod question;
 mod registry;
 mod rehearse;
 mod service;
+mod settings;
 mod stack;
 mod system;
 mod task;
@@ -156,6 +158,9 @@ pub enum Command {
     /// Manage the cluster's logins to private registries
     #[command(subcommand)]
     Registry(registry::Registry),
+    /// Manage the cluster's time zone, MQTT broker and update check
+    #[command(subcommand)]
+    Settings(settings::Settings),
     /// Manage the cluster
     #[command(subcommand, alias = "swarm")]
     Cluster(cluster::Cluster),
@@ -220,6 +225,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Secret(verb) => verb.run(&client, ObjectKind::Secret).await,
             Command::Config(verb) => verb.run(&client, ObjectKind::Config).await,
             Command::Image(verb) => verb.run(&client).await,
+            Command::Settings(verb) => verb.run(&client).await,
             Command::Registry(verb) => verb.run(&client).await,
             Command::Cluster(verb) => verb.run(&client).await,
             Command::Os(verb) => verb.run(&client).await,

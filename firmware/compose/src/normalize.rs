@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 use serde_json::{Map, Value, json};
@@ -286,9 +286,9 @@ pub(crate) fn relative_paths(model: &Value, folder: &Path) -> BTreeMap<String, S
         !source.starts_with(['/', '~', '\\']) && source.as_bytes().get(1) != Some(&b':')
     };
     let forms = |source: &str| {
-        let clean = volume::clean(&source.replace(std::path::MAIN_SEPARATOR, "/"));
+        let clean = volume::clean_local(Path::new(source));
         let prefix = if matches!(clean.split('/').next(), Some("." | "..")) { "" } else { "./" };
-        (volume::clean(&folder.join(source).to_string_lossy()), format!("{prefix}{clean}"))
+        (volume::clean_local(&folder.join(source)), format!("{prefix}{clean}"))
     };
     sources.filter(is_relative).map(forms).collect()
 }
@@ -298,9 +298,9 @@ pub(crate) fn move_paths(model: &mut Value, folder: &Path) {
     let moved = |path: &mut Value| {
         let Some(text) = path.as_str() else { return };
         let is_remote = text.contains("://") || text.starts_with("git@") || text.starts_with('~');
-        if !Path::new(text).is_absolute() && !is_remote {
-            let joined: PathBuf = folder.join(text);
-            *path = volume::clean(&joined.to_string_lossy()).into();
+        // Windows does not consider a node's path, such as `/etc/localtime`, absolute.
+        if !Path::new(text).has_root() && !is_remote {
+            *path = volume::clean_local(&folder.join(text)).into();
         }
     };
     for service in services(model) {

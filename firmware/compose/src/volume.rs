@@ -1,5 +1,7 @@
 //! Short mount syntax: `data:/var/lib/data`, `./conf:/etc/conf:ro`.
 
+use std::path::{Component, MAIN_SEPARATOR, Path};
+
 use serde_json::{Map, Value, json};
 
 /// Expands a mount to long syntax.
@@ -87,6 +89,20 @@ pub fn clean(path: &str) -> String {
         (true, _) => format!("/{joined}"),
         (false, true) => ".".to_owned(),
         (false, false) => joined,
+    }
+}
+
+/// As [`clean`], for a path of this computer. A Windows path gets slashes, and keeps its drive or
+/// network share.
+pub(crate) fn clean_local(path: &Path) -> String {
+    let text = path.to_string_lossy().replace(MAIN_SEPARATOR, "/");
+    let prefix_length = match path.components().next() {
+        Some(Component::Prefix(prefix)) => prefix.as_os_str().to_string_lossy().len(),
+        _ => 0,
+    };
+    match text.split_at(prefix_length) {
+        (prefix, "") if !prefix.is_empty() => prefix.to_owned(),
+        (prefix, rest) => format!("{prefix}{}", clean(rest)),
     }
 }
 

@@ -1,8 +1,11 @@
 //! The CLI without the daemon, for macOS, Windows and Linux computers that are not nodes.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, thread};
 
 use clap::Parser;
+
+/// The main thread's stack size on Linux and macOS. On Windows, it has only 1 MiB.
+const STACK_BYTES: usize = 8 << 20;
 
 /// Manage containers on a cluster of Raspberry Pis and Linux hosts
 #[derive(Debug, Parser)]
@@ -15,6 +18,13 @@ struct CommandLine {
 }
 
 pub(crate) fn main() -> ExitCode {
+    match thread::Builder::new().stack_size(STACK_BYTES).spawn(run) {
+        Ok(thread) => thread.join().unwrap_or(ExitCode::FAILURE),
+        Err(error) => bramble_client::exit_code(Err(error.into())),
+    }
+}
+
+fn run() -> ExitCode {
     let CommandLine { connection, command } = CommandLine::parse();
     bramble_client::exit_code(bramble_client::run(command, &connection))
 }

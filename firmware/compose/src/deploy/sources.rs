@@ -16,7 +16,7 @@ use crate::{
     files::text,
     load,
     stack::{Access, Stack, stack},
-    volume::clean,
+    volume::clean_local,
 };
 
 /// The size up to which mounted files and build contexts are stored with a stack.
@@ -101,7 +101,7 @@ pub fn load_stack(
         sources.files.insert(name(&path), BASE64_STANDARD.encode(content));
     }
     stack.sources = sources;
-    stack.tree.directory = clean(&request.folder.to_string_lossy());
+    stack.tree.directory = clean_local(&request.folder);
     Ok(stack)
 }
 
@@ -162,9 +162,7 @@ pub fn relative(directory: &Path, file: &Path) -> String {
     if file.ends_with("-") {
         return "compose.yaml".to_owned();
     }
-    let normal =
-        |path: &Path| clean(&path.to_string_lossy().replace(std::path::MAIN_SEPARATOR, "/"));
-    let (from, to) = (normal(directory), normal(&directory.join(file)));
+    let (from, to) = (clean_local(directory), clean_local(&directory.join(file)));
     let (from, to) = (from.split_terminator('/'), to.split_terminator('/'));
     let common = from.clone().zip(to.clone()).take_while(|(one, other)| one == other).count();
     let parts: Vec<_> = from.skip(common).map(|_| "..").chain(to.skip(common)).collect();

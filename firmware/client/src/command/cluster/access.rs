@@ -166,20 +166,36 @@ fn instructions(wanted: &NewAccess, folder: &Path, address: &str) -> String {
     let may = if *is_read_only { "read-only access" } else { "full access" };
     let folder = folder.display();
     let host = if address.contains(':') { format!("[{address}]") } else { address.to_owned() };
+    let connection = set_variables(&[
+        ("DOCKER_HOST", &format!("tcp://{host}:2376")),
+        ("DOCKER_TLS_VERIFY", "1"),
+        ("DOCKER_CERT_PATH", &folder.to_string()),
+    ]);
+    let builder = set_variables(&[("DOCKER_BUILDKIT", "0")]);
     format!(
         "The credentials in {folder} grant {may} to the cluster for {days} days.\n\nOn this \
          computer, or on another one with a copy of that directory (adjust the paths):\n\n    \
          docker context create {name} --docker \
          \"host=tcp://{host}:2376,ca={folder}/ca.pem,cert={folder}/cert.pem,key={folder}/key.pem\"\n    \
-         docker context use {name}\n    docker node ls\n\nWithout a context:\n\n    export \
-         DOCKER_HOST=tcp://{host}:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH={folder}\n\nIn \
+         docker context use {name}\n    docker node ls\n\nWithout a context:\n\n    \
+         {connection}\n\nIn \
          both cases, to make `docker build` and `docker compose build` store images in the \
-         cluster:\n\n    export DOCKER_BUILDKIT=0\n\nTo push \
+         cluster:\n\n    {builder}\n\nTo push \
          and pull images as {host}:5000/NAME (7500 if a service uses port 5000) with this \
          computer's Docker daemon:\n\n    sudo cp -r {folder}/{REGISTRY} \
          /etc/docker/certs.d/{host}:5000\n\nskopeo takes --cert-dir {folder}/{REGISTRY}. Clients \
          without a certificate can log in with any username and the password in {folder}/token.\n"
     )
+}
+
+/// A command that sets environment variables: for PowerShell on Windows, or else for a POSIX shell.
+fn set_variables(variables: &[(&str, &str)]) -> String {
+    let variables = variables.iter();
+    if cfg!(windows) {
+        let set = variables.map(|(name, it)| format!("$env:{name}='{}'", it.replace('\'', "''")));
+        return Vec::from_iter(set).join("; ");
+    }
+    variables.fold("export".to_owned(), |line, (name, value)| format!("{line} {name}={value}"))
 }
 
 fn table(accesses: &[ListedAccess], now: Timestamp) -> Table {

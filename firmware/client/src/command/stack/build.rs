@@ -1,33 +1,27 @@
 //! Builds the image of a Compose service with `POST /build`.
 
 use std::{
-    fs::{self, File, Metadata},
-    io::{self, BufWriter, Read, Write},
+    fs,
+    io::{self, Write},
     path::{MAIN_SEPARATOR, Path, PathBuf},
-    time::UNIX_EPOCH,
 };
 
 use anyhow::{Context, Result, bail, ensure};
 use bramble_compose::stack::ImageBuild;
 use bramble_units::Ignore;
-use bytes::Bytes;
-use http_body_util::StreamBody;
-use hyper::{
-    Method,
-    body::{Frame, Incoming},
-};
+use hyper::{Method, body::Incoming};
 use serde::{Deserialize, de::IgnoredAny};
-use tar::{Builder, EntryType, Header};
-use tokio::sync::{mpsc, oneshot};
+use tar::Builder;
+use tokio::sync::oneshot;
 
-use crate::api::{Body, Client, Query, lines::Lines, no_body};
+use crate::{
+    api::{Body, Client, Query, lines::Lines, no_body},
+    command::archive::{self, append, new_header},
+};
 
 const IGNORE_FILE: &str = ".dockerignore";
 /// The archive's name for a Dockerfile that is inline or outside the context.
 const ADDED_DOCKERFILE: &str = ".dockerfile.bramble";
-const CHUNK_BYTES: usize = 64 << 10;
-/// Chunks that are read ahead of the upload.
-const QUEUED_CHUNKS: usize = 4;
 /// The longest line of a response.
 const LINE_BYTES: usize = 8 << 20;
 
@@ -145,20 +139,7 @@ impl LocalContext {
 
     /// Archives the context while it is uploaded. A read error goes to `report` and aborts the body.
     fn stream(self, report: oneshot::Sender<anyhow::Error>) -> Body {
-        let (sender, mut receiver) = mpsc::channel::<io::Result<Frame<Bytes>>>(QUEUED_CHUNKS);
-        bramble_threads::spawn(bramble_threads::blocking(move || {
-            let upload = BufWriter::with_capacity(CHUNK_BYTES, Upload(sender.clone()));
-            let mut archive = Builder::new(upload);
-            // Abort before `archive` is dropped: its trailer would make a partial context valid.
-            if let Err(error) = self.write(&mut archive)
-                && !sender.is_closed()
-            {
-                let _ = report.send(error);
-                let _ = sender.blocking_send(Err(io::Error::other("incomplete build context")));
-            }
-        }));
-        let frames = futures_util::stream::poll_fn(move |task| receiver.poll_recv(task));
-        Body::new(StreamBody::new(frames))
+        archive::stream(move |archive| self.write(archive), |error| drop(report.send(error)))
     }
 
     fn write(&self, archive: &mut Builder<impl Write>) -> Result<()> {
@@ -185,67 +166,8 @@ impl LocalContext {
             header.set_size(content.len() as u64);
             archive.append_data(&mut header, name, content)?;
         }
-        archive.finish()?;
-        Ok(archive.get_mut().flush()?)
-    }
-}
-
-/// Passes written bytes to the request body.
-struct Upload(mpsc::Sender<io::Result<Frame<Bytes>>>);
-
-impl Write for Upload {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self.0.blocking_send(Ok(Frame::data(Bytes::copy_from_slice(bytes)))) {
-            Ok(()) => Ok(bytes.len()),
-            Err(_) => Err(io::ErrorKind::BrokenPipe.into()),
-        }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
-}
-
-/// Appends a file, directory or symbolic link. Sockets, pipes and devices are skipped.
-fn append(archive: &mut Builder<impl Write>, path: &Path, name: &Path) -> Result<()> {
-    let metadata = fs::symlink_metadata(path)?;
-    let mut header = new_header(mode(&metadata));
-    header.set_mtime(metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
-    if metadata.is_symlink() {
-        header.set_entry_type(EntryType::Symlink);
-        archive.append_link(&mut header, name, fs::read_link(path)?)?;
-    } else if metadata.is_dir() {
-        header.set_entry_type(EntryType::Directory);
-        archive.append_data(&mut header, name, io::empty())?;
-    } else if metadata.is_file() {
-        header.set_size(metadata.len());
-        let mut content = File::open(path)?.take(metadata.len());
-        archive.append_data(&mut header, name, &mut content)?;
-        ensure!(content.limit() == 0, "the file was truncated during the upload");
-    }
-    Ok(())
-}
-
-/// The header of an empty file that root owns.
-fn new_header(mode: u32) -> Header {
-    let mut header = Header::new_gnu();
-    header.set_entry_type(EntryType::Regular);
-    header.set_mode(mode);
-    header.set_uid(0);
-    header.set_gid(0);
-    header.set_size(0);
-    header
-}
-
-#[cfg(unix)]
-fn mode(metadata: &Metadata) -> u32 {
-    std::os::unix::fs::MetadataExt::mode(metadata) & 0o7777
-}
-
-/// Windows has no executable bit, so every file gets one, as with `docker build`.
-#[cfg(not(unix))]
-fn mode(_: &Metadata) -> u32 {
-    0o755
 }
 
 fn slashed(path: &Path) -> String {

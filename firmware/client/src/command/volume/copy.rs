@@ -1,6 +1,8 @@
 //! `bramble volume cp`: `docker cp` for volumes.
 
 mod local;
+#[cfg(any(test, not(target_os = "linux")))]
+mod portable;
 
 use std::path::{Path, PathBuf};
 
@@ -38,7 +40,7 @@ enum End {
 impl End {
     fn parse(text: &str) -> Self {
         // As with `docker cp`, a path with a colon in it is written with a dot before.
-        let is_path = text.starts_with(['.', '/', '~']);
+        let is_path = text.starts_with(['.', '/', '~']) || Path::new(text).is_absolute();
         let Some((place, path)) = text.split_once(':').filter(|_| !is_path) else {
             return Self::Local(text.into());
         };
@@ -58,7 +60,7 @@ impl End {
     fn is_content(&self) -> bool {
         match self {
             Self::Volume { path, .. } => path.ends_with(CONTENT),
-            Self::Local(path) => path.as_os_str().to_string_lossy().ends_with(CONTENT),
+            Self::Local(path) => local::is_content(path),
         }
     }
 }

@@ -3,9 +3,18 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use http_body_util::BodyExt;
 use hyper::{Response, body::Incoming};
+use tokio_util::io::{StreamReader, SyncIoBridge};
 
+#[cfg(not(target_os = "linux"))]
+use super::portable::{self, extract};
 use crate::api::Body;
+
+/// Whether a path ends with `/.`, which selects a directory's contents.
+pub(super) fn is_content(path: &Path) -> bool {
+    path.to_string_lossy().strip_suffix('.').is_some_and(|it| it.ends_with(std::path::is_separator))
+}
 
 /// Returns the destination directory, created if needed, and any new name.
 pub(super) fn target(path: &Path, is_content: bool) -> Result<(PathBuf, Option<String>)> {
@@ -27,22 +36,24 @@ pub(super) fn target(path: &Path, is_content: bool) -> Result<(PathBuf, Option<S
 }
 
 /// Extracts a response. The current user owns the files.
-#[cfg(target_os = "linux")]
 pub(super) async fn unpack(response: Response<Incoming>, folder: &Path) -> Result<()> {
-    use bramble_images::{Files, Unpacking};
-    use http_body_util::BodyExt;
-    use tokio_util::io::{StreamReader, SyncIoBridge};
-
     let pieces = response.into_body().map_err(std::io::Error::other).into_data_stream();
-    let archive = SyncIoBridge::new(StreamReader::new(pieces));
-    let owner = Some((nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw()));
-    let (folder, options) = (folder.to_owned(), Unpacking { owner, ..Unpacking::default() });
-    let unpack = move || Files::of_volume(&folder)?.unpack_with_warnings("/", archive, options);
-    let unpacked = bramble_threads::spawn_blocking(unpack).await?;
+    let (archive, folder) = (SyncIoBridge::new(StreamReader::new(pieces)), folder.to_owned());
+    let unpacked = bramble_threads::spawn_blocking(move || extract(archive, &folder)).await?;
     for warning in unpacked.context("cannot write the files")? {
         eprintln!("warning: {warning}");
     }
     Ok(())
+}
+
+/// Returns warnings about metadata that was not applied.
+#[cfg(target_os = "linux")]
+fn extract(archive: impl std::io::Read, folder: &Path) -> Result<Vec<String>> {
+    use bramble_images::{Files, Unpacking};
+
+    let owner = Some((nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw()));
+    let options = Unpacking { owner, ..Unpacking::default() };
+    Ok(Files::of_volume(folder)?.unpack_with_warnings("/", archive, options)?)
 }
 
 /// Streams a file or directory as an archive.
@@ -50,13 +61,11 @@ pub(super) async fn unpack(response: Response<Incoming>, folder: &Path) -> Resul
 pub(super) fn pack(path: &Path, name: Option<&str>) -> Result<Body> {
     use bramble_images::Files;
     use indicatif::ProgressBar;
-    use tokio_util::io::SyncIoBridge;
 
     use crate::command::transfer::{PIECE_BYTES, body};
 
     std::fs::symlink_metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let is_content =
-        path.as_os_str().to_string_lossy().ends_with("/.") || path.file_name().is_none();
+    let is_content = is_content(path) || path.file_name().is_none();
     let (folder, inner) = match path.file_name().and_then(|name| name.to_str()) {
         Some(own_name) if !is_content => {
             let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
@@ -82,13 +91,9 @@ pub(super) fn pack(path: &Path, name: Option<&str>) -> Result<Body> {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(super) async fn unpack(_: Response<Incoming>, _: &Path) -> Result<()> {
-    bail!("extracting requires Linux: use `-` as the destination and pipe the output to tar")
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(super) fn pack(_: &Path, _: Option<&str>) -> Result<Body> {
-    bail!("archiving requires Linux: use `-` as the source and pipe in a tar archive")
+pub(super) fn pack(path: &Path, name: Option<&str>) -> Result<Body> {
+    let own_name = path.file_name().filter(|_| !is_content(path));
+    portable::pack(path, name.map(Path::new).or_else(|| own_name.map(Path::new)))
 }
 
 #[cfg(test)]
