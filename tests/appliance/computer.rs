@@ -62,10 +62,17 @@ impl Computer {
 
     /// Runs a program on the computer.
     pub fn run(&self, program: &str, arguments: &[&str]) -> Output {
+        self.command(program, arguments).output().expect("nsenter starts")
+    }
+
+    /// Prepares a program that is killed when the calling thread exits.
+    pub fn command(&self, program: &str, arguments: &[&str]) -> Command {
         let mut command = Command::new("nsenter");
-        command.args(["--target", &self.avahi.id().to_string(), "--net", "--mount", program]);
+        command.args(["--target", &self.avahi.id().to_string(), "--net", "--mount"]);
+        command.args(["setpriv", "--pdeathsig", "KILL", program]);
         command.args(arguments).env("DOCKER_TLS_VERIFY", "1");
-        command.env("DOCKER_CERT_PATH", &self.folder).output().expect("nsenter starts")
+        command.env("DOCKER_CERT_PATH", &self.folder);
+        command
     }
 
     /// Requests a URL and returns the status and body.

@@ -210,6 +210,17 @@ impl Machine {
         self.settings.arguments.extend(["-rtc".to_owned(), format!("base={day}")]);
     }
 
+    /// The Unix time in the RTC of a running [`Model::Virt`].
+    pub fn read_clock(&mut self) -> u32 {
+        const PL031_DATA_REGISTER: u32 = 0x0901_0000;
+        let file = tempfile::NamedTempFile::new_in(&self.folder).expect("a file");
+        let request = json!({"val": PL031_DATA_REGISTER, "size": 4, "filename": file.path()});
+        self.running.as_mut().expect("the machine has power").qmp.execute("pmemsave", &request);
+        let read = || <[u8; 4]>::try_from(std::fs::read(file.path()).ok()?).ok();
+        wait_for("QEMU reads the RTC", BOOT, String::new, || read().is_some());
+        u32::from_le_bytes(read().expect("four bytes"))
+    }
+
     /// The address that the segment's DHCP server assigns to the machine.
     pub fn address(&self) -> String {
         address(self.number)

@@ -23,6 +23,7 @@ mod drbd;
 mod encrypted;
 mod facts;
 mod faulty_card;
+mod first_use;
 mod home;
 mod image_cuts;
 

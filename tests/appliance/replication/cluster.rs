@@ -5,6 +5,7 @@ use std::{
     fs::{self, File},
     io::BufWriter,
     path::Path,
+    process::Child,
     thread,
     time::{Duration, Instant},
 };
@@ -152,6 +153,13 @@ impl Cluster {
     pub fn try_bramble(&self, line: &str) -> Result<String, String> {
         let program = given("BRAMBLE_BINARY").display().to_string();
         self.client(&program, self.any_node(), &line.split(' ').collect::<Vec<_>>())
+    }
+
+    /// Starts `bramble`, connected to `node`. It prints to the test's output.
+    pub fn spawn_bramble(&self, node: u8, arguments: &[&str]) -> Child {
+        let program = given("BRAMBLE_BINARY").display().to_string();
+        let host = format!("tcp://{}:2376", dhcp::address(node));
+        self.computer.command(&program, &["-H", &host]).args(arguments).spawn().expect("it starts")
     }
 
     /// Runs an idempotent command. Busy emulated nodes change their leader, so it may be repeated.
