@@ -4,7 +4,9 @@ use std::{fmt, net::IpAddr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterId, Digest, Labels, NodeId, Subnet, Timestamp, Version, limits};
+use crate::{
+    ClusterId, Digest, Labels, NodeId, Subnet, Timestamp, Version, limits, settings::Settings,
+};
 
 /// The one object of its kind in a [`crate::ClusterState`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +57,10 @@ pub struct ClusterSpec {
     pub holds_updates: bool,
     /// `--dispatcher-heartbeat`, if it was set: a node is down after three silent periods.
     pub heartbeat_period: Option<Duration>,
+    /// The settings for all nodes. See [`crate::Feature::Settings`].
+    pub settings: Settings,
+    /// The keys of the pending nodes that the administrator rejected, oldest first.
+    pub rejected_nodes: Vec<Digest>,
 }
 
 impl Default for ClusterSpec {
@@ -70,6 +76,8 @@ impl Default for ClusterSpec {
             key: None,
             holds_updates: false,
             heartbeat_period: None,
+            settings: Settings::default(),
+            rejected_nodes: Vec::new(),
         }
     }
 }

@@ -5,6 +5,10 @@ pub const NODES: usize = 2_000;
 /// Removed nodes on the deny list. The oldest are dropped first; their certificates have expired by
 /// then.
 pub const REMOVED_NODES: usize = 1_024;
+/// Rejected pending nodes that are remembered.
+pub const REJECTED_NODES: usize = 64;
+/// Bytes in a host name that the cluster assigns.
+pub const HOSTNAME_BYTES: usize = 63;
 /// Addresses of one node.
 pub const NODE_ADDRESSES: usize = 32;
 /// Devices that a node reports.

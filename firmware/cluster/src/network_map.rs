@@ -56,6 +56,8 @@ pub struct NetworkMap {
     pub ingress: Option<Arc<crate::MappedIngress>>,
     /// The disks and shares.
     pub disks: crate::DiskSpecs,
+    /// The settings for all nodes.
+    pub settings: crate::settings::Settings,
 }
 
 /// Where a node is.
@@ -73,6 +75,15 @@ pub struct MappedBoard {
     pub ip: Option<IpAddr>,
     /// See [`crate::NodeDescription::tunnel_key`].
     pub tunnel_key: Option<TunnelKey>,
+    /// See [`crate::Node::former_names`].
+    pub former_names: Vec<String>,
+}
+
+impl MappedBoard {
+    /// See [`crate::Node::names`].
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        [&self.hostname].into_iter().chain(&self.former_names).map(String::as_str)
+    }
 }
 
 /// A network, as needed for DNS and forwarding.
@@ -186,6 +197,8 @@ pub struct NetworkMapChange {
     pub ingress: Option<Option<Arc<crate::MappedIngress>>>,
     /// Disk changes.
     pub disks: Delta<String, crate::DiskSpec>,
+    /// The new settings; `None` if they are unchanged.
+    pub settings: Option<crate::settings::Settings>,
 }
 
 impl NetworkMap {
@@ -220,6 +233,7 @@ impl NetworkMap {
             survey: (before.survey != self.survey).then(|| self.survey.clone()),
             ingress: (before.ingress != self.ingress).then(|| self.ingress.clone()),
             disks: Delta::between(&before.disks, &self.disks),
+            settings: (before.settings != self.settings).then(|| self.settings.clone()),
         }
     }
 
@@ -248,6 +262,7 @@ impl NetworkMap {
         change.disks.apply(&mut map.disks);
         map.survey = change.survey.clone().unwrap_or(map.survey);
         map.ingress = change.ingress.clone().unwrap_or(map.ingress);
+        map.settings = change.settings.clone().unwrap_or(map.settings);
         Some(map)
     }
 

@@ -42,9 +42,43 @@ pub struct Node {
     pub has_left: bool,
     /// The entry that last changed its spec. Other changes do not make a spec update stale.
     pub wanted_since: Version,
+    /// The host name that it reports, if the cluster has given it another; otherwise empty.
+    pub configured_name: String,
 }
 
 impl Node {
+    /// The host name from its own settings.
+    pub fn reported_name(&self) -> &str {
+        if self.configured_name.is_empty() {
+            &self.description.hostname
+        } else {
+            &self.configured_name
+        }
+    }
+
+    /// The names from before it was renamed.
+    pub fn former_names(&self) -> impl Iterator<Item = &str> {
+        let names = self.spec.labels.get(FORMER_NAMES_LABEL).map_or("", String::as_str);
+        names.split(',').map(str::trim).filter(|name| !name.is_empty())
+    }
+
+    /// Its host name, then its former names. Constraints, backup targets and image names accept all.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        [self.description.hostname.as_str()].into_iter().chain(self.former_names())
+    }
+
+    /// Whether one of [`Self::names`] matches, ignoring case.
+    pub fn has_name(&self, name: &str) -> bool {
+        self.names().any(|own| own.eq_ignore_ascii_case(name))
+    }
+
+    /// Whether a description that it reports changes nothing.
+    pub fn is_described_by(&self, reported: &NodeDescription) -> bool {
+        let hostname = self.description.hostname.clone();
+        reported.hostname == self.reported_name()
+            && self.description == NodeDescription { hostname, ..reported.clone() }
+    }
+
     /// Whether data that is stored on the node survives a reboot.
     pub fn has_disk(&self) -> bool {
         !self.description.engine_labels.contains_key(DISKLESS_LABEL)
@@ -66,6 +100,13 @@ impl Node {
 
 /// The label of a node that was drained for an update of its system, and is to be activated after it.
 pub const DRAINED_LABEL: &str = "bramble.os-update";
+
+/// The node label with a node's former host names, separated by commas. As a label, it is in
+/// cluster backups, and the administrator can remove it or copy it to a successor.
+pub const FORMER_NAMES_LABEL: &str = "bramble.former-names";
+
+/// The engine label with the board's model, for display and placement constraints.
+pub const MODEL_LABEL: &str = "board.model";
 
 /// The engine label with a node's health warnings.
 pub const PROBLEMS_LABEL: &str = "board.problems";

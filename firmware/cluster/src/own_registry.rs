@@ -37,7 +37,7 @@ impl ClusterState {
                 || self.nodes().values().any(|node| {
                     let description = &node.description;
                     let mut addresses = description.addresses.iter().map(|it| it.ip());
-                    is_hostname(host, &description.hostname)
+                    node.names().any(|name| is_hostname(host, name))
                         || addresses.any(|it| is_address(host, it))
                 })
         })
@@ -52,7 +52,7 @@ impl NetworkMap {
         own_name(name, is_taken, |host| {
             self.shared_address.is_some_and(|shared| is_address(host, shared))
                 || self.boards.values().any(|board| {
-                    is_hostname(host, &board.hostname)
+                    board.names().any(|name| is_hostname(host, name))
                         || board.addresses.iter().any(|it| is_address(host, it.ip()))
                 })
         })
@@ -102,6 +102,7 @@ mod tests {
             hostname: "pi-1".to_owned(),
             addresses: vec!["192.168.1.10:7420".parse().unwrap()],
             is_ready: true,
+            former_names: Vec::new(),
             number: 1,
             ip: None,
             tunnel_key: None,

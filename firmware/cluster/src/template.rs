@@ -78,6 +78,11 @@ impl Context {
 }
 
 impl ContainerSpec {
+    /// Whether one of its [`Self::templates`] contains the node's host name.
+    pub fn uses_node_name(&self) -> bool {
+        self.templates().any(|(_, text)| text.contains(".Node.Hostname"))
+    }
+
     /// The texts in which templates are expanded, each with a name for errors.
     pub fn templates(&self) -> impl Iterator<Item = (&str, &str)> {
         let variables = self.environment.iter().filter_map(|entry| entry.split_once('='));

@@ -24,7 +24,7 @@ const BUILTIN_NETWORKS: [&str; 3] = ["bridge", "host", "none"];
 const OWN_PORTS: [(u16, &str); 4] = [
     (2_376, "the remote API"),
     (7_420, "cluster traffic"),
-    (7_443, "the HTTPS dashboard"),
+    (crate::DASHBOARD_PORT, "the HTTPS dashboard"),
     (7_500, "the built-in registry"),
 ];
 
@@ -96,6 +96,7 @@ pub fn node_description(description: &NodeDescription) -> Result<(), Rejection> 
 
 /// Checks the spec of the cluster.
 pub fn cluster_spec(spec: &ClusterSpec) -> Result<(), Rejection> {
+    list("rejected nodes", spec.rejected_nodes.len(), limits::REJECTED_NODES)?;
     if spec.task_history_limit > limits::TASK_HISTORY {
         return Err(Rejection::over("task history", limits::TASK_HISTORY as usize));
     }

@@ -1,16 +1,21 @@
 //! Admits nodes: commits the requests that peering has authenticated, and signs certificates.
 
-use std::net::SocketAddr;
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
-use bramble_cluster::{ClusterState, Command, Rejection, Role};
+use bramble_cluster::{ClusterState, Command, Entry, Feature, Rejection, Role, format};
 use bramble_peering::{AdmissionRequest, JoinMethod, JoinRefusal, Peering};
 use bramble_threads::JoinSet;
-use tokio::sync::mpsc;
+use tokio::{
+    sync::{Mutex, mpsc},
+    time::timeout,
+};
 
 use crate::consensus::Consensus;
 
 /// Maximum concurrent admissions.
 const ADMISSIONS: usize = 16;
+/// How long a follower waits to see an admission in its own state.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves join requests until the channel closes.
 pub(crate) async fn run(
@@ -19,11 +24,20 @@ pub(crate) async fn run(
     mut requests: mpsc::Receiver<AdmissionRequest>,
 ) {
     let mut admissions = JoinSet::new();
+    // Nodes with the same host name take turns, so that each sees the earlier ones.
+    let mut turns = BTreeMap::<String, Arc<Mutex<()>>>::new();
     loop {
         tokio::select! {
             request = requests.recv(), if admissions.len() < ADMISSIONS => {
                 let Some(request) = request else { return };
-                admissions.spawn(admit(consensus.clone(), peering.clone(), request));
+                turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+                let name = request.node.description.hostname.to_ascii_lowercase();
+                let turn = Arc::clone(turns.entry(name).or_default());
+                let admitting = admit(consensus.clone(), peering.clone(), request);
+                admissions.spawn(async move {
+                    let _turn = turn.lock().await;
+                    admitting.await;
+                });
             }
             Some(_) = admissions.join_next() => {}
         }
@@ -37,7 +51,7 @@ async fn admit(consensus: Consensus, peering: Peering, request: AdmissionRequest
         request.refuse(refusal);
         return;
     }
-    let state = std::sync::Arc::clone(&consensus.state().borrow());
+    let state = Arc::clone(&consensus.state().borrow());
     let Some(cluster) = state.cluster() else {
         request.refuse(JoinRefusal::NotManager);
         return;
@@ -46,6 +60,8 @@ async fn admit(consensus: Consensus, peering: Peering, request: AdmissionRequest
         Ok(admission) => {
             tracing::info!(%node, from = %request.from, "join request accepted");
             request.admit(admission);
+            let mut states = consensus.state().clone();
+            let _ = timeout(APPLY_TIMEOUT, states.wait_for(|it| it.node(node).is_some())).await;
         }
         Err(error) => request.refuse(JoinRefusal::Failed(error.to_string())),
     }
@@ -57,7 +73,8 @@ async fn commit(consensus: &Consensus, request: &AdmissionRequest) -> Result<(),
         if request.node.description.is_witness {
             check_witness(&consensus.state().borrow(), request).map_err(JoinRefusal::Failed)?;
         }
-        return change(consensus, Command::AdmitNode(Box::new(request.node.clone()))).await;
+        let command = admission(&consensus.state().borrow(), request);
+        return change(consensus, command).await;
     }
     // A holder of the CA key can sign a certificate for any node ID, so a renewal must also match
     // an existing member's key.
@@ -73,6 +90,23 @@ async fn commit(consensus: &Consensus, request: &AdmissionRequest) -> Result<(),
         Some(_) => Err(JoinRefusal::SameIdentity),
         None => Err(JoinRefusal::Busy),
     }
+}
+
+/// Assigns a unique name if the members and the new node all support that. A node that keeps its
+/// name gets the older command, so that the log stays readable for an older release that joins later.
+fn admission(state: &ClusterState, request: &AdmissionRequest) -> Command {
+    let (node, description) = (Box::new(request.node.clone()), &request.node.description);
+    let named = Command::AdmitNamedNode(node.clone(), request.name.clone());
+    let is_supported = state.supports(Feature::NodeNames)
+        && description.understands.lacks(&format::used(&named)).is_none();
+    let result = |command: &Command| {
+        let mut state = state.clone();
+        state.apply(&Entry { at: Default::default(), commands: vec![command.clone()] });
+        state.node(request.node.id).cloned()
+    };
+    let plain = Command::AdmitNode(node);
+    let is_needed = !description.is_witness && result(&named) != result(&plain);
+    if is_supported && is_needed { named } else { plain }
 }
 
 fn check_witness(state: &ClusterState, request: &AdmissionRequest) -> Result<(), String> {

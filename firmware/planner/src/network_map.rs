@@ -55,6 +55,7 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
         survey: state.supports(Feature::Volumes).then(|| state.volumes().survey().clone()),
         ingress: ingress::mapped(state).map(Into::into),
         disks: state.disks().clone(),
+        settings: state.settings().clone(),
     }
 }
 
@@ -97,6 +98,7 @@ fn board(state: &ClusterState, node: &Node) -> MappedBoard {
         number: node.number,
         ip: ip.and_then(|subnet| subnet.address(u64::from(node.number))),
         tunnel_key: node.description.tunnel_key,
+        former_names: node.former_names().map(str::to_owned).collect(),
     }
 }
 

@@ -49,6 +49,7 @@ impl ClusterState {
             number: 0,
             has_left: false,
             wanted_since: Version::default(),
+            configured_name: String::new(),
         };
         self.nodes.insert(id, Arc::new(node));
         self.restore_labels(id, stamp)
@@ -94,7 +95,7 @@ impl ClusterState {
         stamp: Stamp,
     ) -> Outcome {
         let current = self.node(id).ok_or_else(|| self.no_node(id))?;
-        if current.description == *description {
+        if current.is_described_by(description) {
             return Ok(Applied::Unchanged);
         }
         validate::node_description(description)?;
@@ -103,7 +104,14 @@ impl ClusterState {
             return Err(Rejection::invalid("Description", reason));
         }
         self.change_node(id, stamp, |node| {
-            node.description.clone_from(description);
+            // An assigned name lasts until the host name in the node's settings changes.
+            let mut description = description.clone();
+            if description.hostname == node.reported_name() {
+                description.hostname.clone_from(&node.description.hostname);
+            } else {
+                node.configured_name.clear();
+            }
+            node.description = description;
             true
         })
     }

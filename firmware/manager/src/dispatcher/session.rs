@@ -402,7 +402,7 @@ impl Session {
             description.tunnel_key = None;
         }
         let Command::DescribeNode { description, .. } = &command else { return Ok(()) };
-        if state.node(id).is_some_and(|node| node.description == *description) {
+        if state.node(id).is_some_and(|node| node.is_described_by(description)) {
             return Ok(());
         }
         self.change(Batch { commands: vec![command], taken: None }).await

@@ -310,6 +310,7 @@ fn map(segment: &Segment, boards: u8, tasks: &[Placed]) -> NetworkMap {
             SocketAddr::new(home6(number), 7420),
         ],
         is_ready: true,
+        former_names: Vec::new(),
         number: number.into(),
         ip: subnet(INGRESS).address(number.into()),
         tunnel_key: None,

@@ -50,7 +50,7 @@ pub fn is_beside(state: &ClusterState, node: &Node, target: &BackupTarget) -> bo
     let local = state.volumes().local(name, node.id);
     match named {
         Some(named) => {
-            (*named == node.description.hostname || *named == node.id.to_string())
+            (node.names().any(|name| name == named) || *named == node.id.to_string())
                 && local.is_none_or(|volume| !volume.copy.is_shared)
         }
         None => local.is_none_or(|volume| !volume.copy.is_mount),

@@ -275,7 +275,7 @@ fn holds(node: &Node, constraint: &Constraint) -> bool {
     // Letter case does not matter, as in Swarm.
     let is_equal = match constraint.attribute.as_str() {
         "node.id" => node.id.to_string().eq_ignore_ascii_case(value),
-        "node.hostname" => description.hostname.eq_ignore_ascii_case(value),
+        "node.hostname" => node.has_name(value),
         "node.role" => role(node.role).eq_ignore_ascii_case(value),
         "node.platform.os" => description.platform.os.eq_ignore_ascii_case(value),
         "node.platform.arch" => architecture(&description.platform.architecture)

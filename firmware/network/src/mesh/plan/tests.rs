@@ -30,6 +30,7 @@ fn map(tasks: &[u8], mode: PublishMode) -> NetworkMap {
         hostname: format!("pi-{number}"),
         addresses: vec![([192, 0, 2, number], 7420).into()],
         is_ready: true,
+        former_names: Vec::new(),
         number: number.into(),
         ip: Some([10, 0, 0, number].into()),
         tunnel_key: None,

@@ -20,6 +20,7 @@ fn node() -> Node {
         key: admission.key,
         number: 1,
         has_left: false,
+        configured_name: String::new(),
         wanted_since: Version::default(),
     };
     node.spec.labels.insert("room".to_owned(), "Kitchen".to_owned());

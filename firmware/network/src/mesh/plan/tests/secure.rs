@@ -33,6 +33,7 @@ fn map(tasks: &[(u8, u8, &[NetworkId])]) -> NetworkMap {
         hostname: format!("board{number}"),
         addresses: vec![SocketAddr::from(([192, 0, 2, number], 7420))],
         is_ready: true,
+        former_names: Vec::new(),
         number: number.into(),
         ip: Some(address(PLAIN, number).ip),
         tunnel_key: (number != 3).then_some([number; 32]),
