@@ -22,7 +22,7 @@ pub(crate) fn surroundings(peering: &Peering, own_session: OwnSession) -> Surrou
             if peer.id == me { Box::pin(ready(own_session())) } else { others(peer) }
         }),
         blobs: peering.dial(Protocol::Blob),
-        describe: Arc::new(move || describing.description()),
+        describe: Arc::new(move || describing.reported_description()),
         managers: managers(peering),
         disk_key: peering.disk_key(),
     }

@@ -35,6 +35,8 @@ use crate::{
 
 /// The maximum number of containers that are prepared concurrently.
 const PREPARING: usize = 4;
+/// How long a task waits for the first network map.
+const MAP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// A finished job.
 #[derive(Debug)]
@@ -248,8 +250,9 @@ impl Tools {
         };
         let mounted = volumes::wait_for_mounts(&self.runtime.keeper, &task);
         give_up.run_until_cancelled(mounted).await.ok_or("cancelled")?;
-        volumes::verify(&self.runtime.keeper, &self.board, &task).await?;
-        let mut spec = template::fill(&task, &self.board).map_err(|error| chain(&error))?;
+        let board = self.facts_for(&task).await;
+        volumes::verify(&self.runtime.keeper, &board, &task).await?;
+        let mut spec = template::fill(&task, &board).map_err(|error| chain(&error))?;
         let content = Content {
             images: &self.supply,
             keeper: &self.runtime.keeper,
@@ -262,7 +265,7 @@ impl Tools {
         self.share_name_files(&task, &mut spec);
         // Take the permit only now, so that quick local work does not queue behind downloads.
         let _slot = self.preparing.acquire().await.map_err(|error| chain(&error))?;
-        let files = documents::files(&task, &self.board, &spec, &documents);
+        let files = documents::files(&task, &board, &spec, &documents);
         let files = files.map_err(|error| chain(&error))?;
         let spec = self.effective_spec(&task, spec, image).await?;
         let name = rootfs_name(task.id);
@@ -281,7 +284,17 @@ impl Tools {
             .await
             .map_err(|error| chain(&error))?;
         // A volume that was deleted in the meantime has just been created again, empty.
-        volumes::verify(&self.runtime.keeper, &self.board, &task).await
+        volumes::verify(&self.runtime.keeper, &board, &task).await
+    }
+
+    /// After a boot, the assignment arrives just before the map that has this node's name.
+    async fn facts_for(&self, task: &AssignedTask) -> BoardFacts {
+        if task.spec.container.uses_node_name() {
+            let mut maps = self.map.clone();
+            let listed = maps.wait_for(|map| map.boards.contains_key(&self.board.id));
+            let _ = tokio::time::timeout(MAP_TIMEOUT, listed).await;
+        }
+        self.board.named_by(&self.map.borrow())
     }
 
     /// Resolves the devices and image defaults of a task whose templates are expanded.

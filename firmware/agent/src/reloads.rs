@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use bramble_cluster::{AssignedTask, TaskId, chain};
+use bramble_cluster::{AssignedTask, NetworkMap, TaskId, chain};
 use bramble_containers::{ContainerState, Containers, Keeper};
 use bramble_threads::JoinSet;
 use tokio::{sync::watch, time::sleep};
@@ -25,6 +25,7 @@ pub(crate) struct Reloads {
     containers: watch::Receiver<Containers>,
     keeper: Keeper,
     board: BoardFacts,
+    map: watch::Receiver<Arc<NetworkMap>>,
     /// The content last delivered to each task.
     given: BTreeMap<TaskId, Documents>,
     /// Deliveries in progress. A failed one returns its task's ID.
@@ -36,15 +37,25 @@ impl Reloads {
         current: watch::Receiver<Current>,
         keeper: Keeper,
         board: BoardFacts,
+        map: watch::Receiver<Arc<NetworkMap>>,
     ) -> Self {
         let containers = keeper.containers();
-        Self { current, containers, keeper, board, given: BTreeMap::new(), giving: JoinSet::new() }
+        Self {
+            current,
+            containers,
+            keeper,
+            board,
+            map,
+            given: BTreeMap::new(),
+            giving: JoinSet::new(),
+        }
     }
 
     fn give(&mut self, task: &AssignedTask, documents: Documents, signal: u8) {
         let (id, keeper) = (task.id, self.keeper.clone());
-        let files = template::fill(task, &self.board)
-            .and_then(|spec| documents::files(task, &self.board, &spec, &documents));
+        let board = self.board.named_by(&self.map.borrow());
+        let files = template::fill(task, &board)
+            .and_then(|spec| documents::files(task, &board, &spec, &documents));
         self.given.insert(id, documents);
         match files {
             Err(error) => tracing::warn!(%id, %error, "cannot reload the task's secrets and configs"),

@@ -1,8 +1,8 @@
 //! Expands Docker Swarm's template placeholders in a task spec.
 
 use bramble_cluster::{
-    AssignedTask, ContainerNetwork, ContainerSpec, MountKind, NodeDescription, NodeId, Platform,
-    template::Context,
+    AssignedTask, ContainerNetwork, ContainerSpec, MountKind, NetworkMap, NodeDescription, NodeId,
+    Platform, template::Context,
 };
 use bramble_containers::SpecError;
 
@@ -22,6 +22,12 @@ impl BoardFacts {
     pub(crate) fn of(id: NodeId, described: &NodeDescription) -> Self {
         let (hostname, platform) = (described.hostname.clone(), described.platform.clone());
         Self { id, hostname, platform }
+    }
+
+    /// The facts with the host name that the node has in its cluster.
+    pub(crate) fn named_by(&self, map: &NetworkMap) -> Self {
+        let hostname = map.boards.get(&self.id).map_or(&self.hostname, |node| &node.hostname);
+        Self { hostname: hostname.clone(), ..self.clone() }
     }
 }
 

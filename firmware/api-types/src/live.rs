@@ -26,6 +26,9 @@ pub struct Cluster {
     pub has_quorum: bool,
     /// Its problems, most urgent first. Older versions do not report them.
     pub problems: Option<Vec<Problem>>,
+    /// Its time zone, if one is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
 }
 
 /// A condition that needs attention.
@@ -58,6 +61,14 @@ pub struct PendingNode {
     pub address: String,
     /// Whether it is approved but has not joined yet.
     pub is_admitted: bool,
+    /// Whether the administrator rejected it.
+    pub is_rejected: bool,
+    /// Its model. Like the name, serial number and MAC address, this is unverified and may be empty.
+    pub model: String,
+    /// Its serial number.
+    pub serial: String,
+    /// Its MAC address.
+    pub mac: String,
 }
 
 /// A node.

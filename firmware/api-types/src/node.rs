@@ -146,6 +146,13 @@ pub struct ManagerStatus {
     pub addr: String,
 }
 
+/// The preview of a node's reset.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResetPlan {
+    /// What the cluster would lose. Unless this is empty, the reset must be forced.
+    pub obstacles: Vec<String>,
+}
+
 impl Node {
     /// Converts from the cluster's type. The leader and the reachable managers are not part of the
     /// cluster state.

@@ -8,9 +8,13 @@ use axum::{
     http::{HeaderMap, StatusCode},
     routing::{delete, get, post},
 };
-use bramble_api_types::node::{Node, NodeSpec};
+use bramble_api_types::{
+    live::PendingNode,
+    node::{Node, NodeSpec, ResetPlan},
+};
 use bramble_control::{
-    Control, nodes,
+    Control,
+    nodes::{self, pending, reset},
     peer::FORWARDED,
     rehearsal::drain::{self, DrainPlan},
 };
@@ -32,11 +36,14 @@ pub(crate) fn routes() -> Routes {
         .change("/nodes/{id}", delete(remove))
         .change("/nodes/{id}/update", post(update))
         .read("/bramble/nodes/{id}/drain-plan", get(drain_plan))
-        .read(
-            "/bramble/applicants",
-            get(async |State(it): State<Arc<Control>>| Json(nodes::pending(&it))),
-        )
+        .read("/bramble/nodes/{id}/reset-plan", get(reset_plan))
+        .change("/bramble/nodes/{id}/rename", post(rename))
+        .read("/bramble/applicants", get(list_pending))
         .change("/bramble/applicants/{name}/admit", post(approve))
+        .change("/bramble/applicants/{name}/blink", post(blink))
+        .change("/bramble/applicants/{name}/reject", post(reject).delete(undo_rejection))
+        .and_on(Target::NamedNode)
+        .change("/bramble/node/reset", post(start_reset))
 }
 
 async fn list(
@@ -83,12 +90,67 @@ async fn remove(
     Ok(nodes::remove(&control, &id, parameters.flag("force")).await?)
 }
 
+async fn rename(
+    State(control): State<Arc<Control>>,
+    Path(id): Path<String>,
+    parameters: Parameters,
+) -> Result<(), ApiError> {
+    Ok(nodes::rename(&control, &id, parameters.text("name")).await?)
+}
+
+async fn reset_plan(
+    State(control): State<Arc<Control>>,
+    Path(id): Path<String>,
+) -> Result<Json<ResetPlan>, ApiError> {
+    Ok(Json(reset::plan(&control, &id)?))
+}
+
+async fn start_reset(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+) -> Result<StatusCode, ApiError> {
+    reset::start(&control, parameters.flag("force")).await?;
+    Ok(StatusCode::ACCEPTED)
+}
+
+async fn list_pending(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+) -> Json<Vec<PendingNode>> {
+    let mut nodes = pending::list(&control);
+    nodes.retain(|node| node.is_rejected == parameters.flag("rejected"));
+    Json(nodes)
+}
+
 async fn approve(
     State(control): State<Arc<Control>>,
-    Path(name): Path<String>,
+    Path(node): Path<String>,
+    parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    nodes::approve(&control, &name)?;
+    pending::approve(&control, &node, parameters.text("name"))?;
     Ok(StatusCode::ACCEPTED)
+}
+
+async fn blink(
+    State(control): State<Arc<Control>>,
+    Path(node): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    pending::blink(&control, &node)?;
+    Ok(StatusCode::ACCEPTED)
+}
+
+async fn reject(
+    State(control): State<Arc<Control>>,
+    Path(node): Path<String>,
+) -> Result<(), ApiError> {
+    Ok(pending::set_rejected(&control, &node, true).await?)
+}
+
+async fn undo_rejection(
+    State(control): State<Arc<Control>>,
+    Path(node): Path<String>,
+) -> Result<(), ApiError> {
+    Ok(pending::set_rejected(&control, &node, false).await?)
 }
 
 #[cfg(test)]

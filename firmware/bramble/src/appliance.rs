@@ -94,20 +94,20 @@ fn prepare(
     let data = places.bramble();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&data)?;
     let name = hostname::resolve(config.board.hostname.as_deref(), &data, &mut report.problems);
+    let name = hostname::assigned(&name, &data);
     if let Err(error) = nix::unistd::sethostname(&name) {
         report.problems.push(format!("failed to set the hostname to {name}: {error}"));
     }
     let run = places.bramble_run();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&run)?;
-    // An unreadable file does not ask for the boot settings to be removed.
-    if card.is_some() {
-        let BoardConfig { overlays, kernel_arguments, .. } = &config.board;
-        let reported = report.problems.len();
-        let mut feed = || watchdog.iter_mut().for_each(|watchdog| watchdog.feed());
-        boot::apply_settings(places, report, Requested { overlays, kernel_arguments }, &mut feed);
-        for problem in &report.problems[reported..] {
-            Consoles::print(&format!("problem: {problem}"));
-        }
+    let BoardConfig { overlays, kernel_arguments, config_txt, graphics, .. } = &config.board;
+    let requested = card.map(|_| Requested { overlays, kernel_arguments, config_txt });
+    let reported = report.problems.len();
+    let mut feed = || watchdog.iter_mut().for_each(|watchdog| watchdog.feed());
+    report.problems.extend(boot::apply_graphics(places, *graphics).err());
+    boot::apply_settings(places, report, requested, &mut feed);
+    for problem in &report.problems[reported..] {
+        Consoles::print(&format!("problem: {problem}"));
     }
     // The file contains the cluster key, so it is private.
     let mut settings = fs::OpenOptions::new();

@@ -41,7 +41,14 @@ pub trait Membership: Send + Sync + 'static {
     fn applicants(&self) -> Vec<Applicant>;
 
     /// Approves the pending node with this key. Returns whether there is one.
-    fn consent(&self, key: Digest) -> bool;
+    /// An empty `name` leaves the choice to the cluster.
+    fn consent(&self, key: Digest, name: &str) -> bool;
+
+    /// Asks the pending node with this key to blink its LED.
+    fn blink(&self, key: Digest);
+
+    /// Durably commits this node to starting as new, at [`Self::leave`] or its next start.
+    fn begin_reset(&self) -> Result<(), NodeError>;
 
     /// Whether this node is a manager that waits for the unlock key.
     fn is_locked(&self) -> bool;

@@ -1,15 +1,18 @@
 //! The nodes of the cluster, and those that wait for approval.
 
+pub mod pending;
+pub mod reset;
+
 use bramble_api_types::{
-    live::{PendingNode, Readings},
+    live::Readings,
     node::{ManagerStatus, Node, NodeSpec, is_manager, shown_role},
     words::word,
 };
 use bramble_cluster::{
-    Availability, ClusterState, Command, NodeId, NodeState, Role, Version, Vitals,
+    Availability, ClusterState, Command, Feature, NodeId, NodeState, Role, Version, Vitals,
 };
 use bramble_manager::Leadership;
-use bramble_peering::Applicant;
+use bramble_planner::node_changes::rename_obstacle;
 
 use crate::{
     Control, ControlError, filters::Filters, leader, lookup, peer::Call, swarm::authority,
@@ -87,34 +90,17 @@ pub async fn remove(control: &Control, name: &str, is_forced: bool) -> Result<()
     Ok(())
 }
 
-/// The nodes that asked for approval and are not members yet.
-pub fn pending(control: &Control) -> Vec<PendingNode> {
-    let shown = waiting(control).map(|it| PendingNode {
-        id: it.key.hex(),
-        name: it.hostname,
-        address: it.address.to_string(),
-        is_admitted: it.has_consent,
-    });
-    shown.collect()
-}
-
-/// Approves the pending node with this hostname, address or key digest.
-pub fn approve(control: &Control, name: &str) -> Result<(), ControlError> {
-    let is_match = |it: &Applicant| {
-        [it.hostname.as_str(), &it.address.to_string(), &it.key.hex()].contains(&name)
-    };
-    match waiting(control).filter(is_match).collect::<Vec<_>>().as_slice() {
-        [one] if control.membership.consent(one.key) => {
-            tracing::info!(name = one.hostname, address = %one.address, "the administrator approved a pending node");
-            Ok(())
-        }
-        [] | [_] => Err(ControlError::Missing(format!(
-            "no pending node named {name}: list pending nodes with `bramble node admit`"
-        ))),
-        _ => Err(ControlError::Conflict(format!(
-            "several pending nodes are named {name}: specify one by its address"
-        ))),
+/// Changes the host name of a node.
+pub async fn rename(control: &Control, node: &str, name: &str) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    let node = lookup::node(&state, node)?;
+    state.require(Feature::NodeNames)?;
+    state.check_node_name(node.id, name)?;
+    if let Some(reason) = rename_obstacle(&state, node, name) {
+        let old = &node.description.hostname;
+        return Err(ControlError::Conflict(format!("cannot rename {old}: {reason}")));
     }
+    control.cluster.change(Command::RenameNode(node.id, name.to_owned())).await.map(drop)
 }
 
 /// Sensor readings in the units that clients show.
@@ -130,11 +116,6 @@ pub fn readings(vitals: &Vitals) -> Readings {
         disk_total_bytes: vitals.disk_total_bytes,
         uptime_seconds: vitals.uptime.as_secs(),
     }
-}
-
-fn waiting(control: &Control) -> impl Iterator<Item = Applicant> {
-    let state = control.cluster.state();
-    control.membership.applicants().into_iter().filter(move |it| state.node(it.node).is_none())
 }
 
 /// A node in Docker's format, with its Raft status.

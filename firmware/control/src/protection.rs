@@ -138,7 +138,7 @@ fn checked_target(
     }
     let Some(BackupTarget::Volume { node: Some(name), .. }) = target else { return Ok(settings) };
     let mut nodes = state.nodes().values();
-    if nodes.any(|node| node.description.hostname == name || node.id.to_string() == name) {
+    if nodes.any(|node| node.names().any(|own| own == name) || node.id.to_string() == name) {
         return Ok(settings);
     }
     Err(ControlError::BadRequest(format!("target node {name} not found; nothing was changed")))

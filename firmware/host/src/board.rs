@@ -6,10 +6,9 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::{Labels, NodeDescription, Platform, Resources, format::Vocabulary};
-
-/// The engine label with the board's model, for display and placement constraints.
-const MODEL_LABEL: &str = "board.model";
+use bramble_cluster::{
+    Labels, MODEL_LABEL, NodeDescription, Platform, Resources, format::Vocabulary,
+};
 
 /// The mount points of procfs and sysfs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -135,6 +134,12 @@ pub fn model(sources: &Sources) -> Option<String> {
     let places =
         [sources.proc.join("device-tree/model"), sources.sys.join("class/dmi/id/product_name")];
     places.iter().find_map(|place| text(place))
+}
+
+/// The board's serial number, from the device tree or the BIOS.
+pub fn serial(sources: &Sources) -> Option<String> {
+    text(&sources.proc.join("device-tree/serial-number"))
+        .or_else(|| text(&sources.sys.join("class/dmi/id/product_serial")))
 }
 
 /// The value of a line of `/proc/meminfo`, in bytes.

@@ -8,9 +8,9 @@
 
 pub(crate) mod check;
 mod contents;
-mod erase_request;
 mod format;
 mod mbr;
+mod request_file;
 mod reserve;
 pub(crate) mod superblock;
 
@@ -27,13 +27,15 @@ use nix::{
     mount::{MsFlags, mount},
 };
 
-pub use self::format::{FormatError, format};
 use self::{
     check::{CheckError, Repair},
     contents::Contents,
-    erase_request::EraseRequest,
     mbr::{Placement, Table},
     superblock::Superblock,
+};
+pub use self::{
+    format::{FormatError, format},
+    request_file::RequestFile,
 };
 use crate::{
     Places,
@@ -106,7 +108,7 @@ enum OpenError {
     #[error(
         "the data partition was erased but is not in use, because {} cannot be updated; delete \
          that file",
-        erase_request::FILE
+        request_file::ERASE_FILE
     )]
     RequestRemains(#[source] io::Error),
     #[error("the kernel did not detect the data partition of {}", device.display())]
@@ -159,7 +161,7 @@ pub fn open(
                 opening.findings.problem(format!(
                     "the data partition was not formatted; to give up its data, write the word \
                      `erase` into a file {} on the BRAMBLE drive and boot again",
-                    erase_request::FILE
+                    request_file::ERASE_FILE
                 ));
             }
             true
@@ -204,7 +206,7 @@ impl Opening<'_> {
         file.read_exact_at(&mut sector, 0).map_err(cannot_be("read", device))?;
         let table =
             Table::parse(sector).ok_or_else(|| OpenError::NoTable { device: device.to_owned() })?;
-        let request = EraseRequest::find(device, table.settings(), self.findings);
+        let request = RequestFile::erase(device, table.settings(), self.findings);
         let (listed, extent) = match table.place_data(disk.sectors().unwrap_or_default()) {
             Placement::Keep(extent) | Placement::Grow(extent) => (Some(table.data()), extent),
             Placement::Create(extent) => (None, extent),

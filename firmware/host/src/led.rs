@@ -22,6 +22,8 @@ pub enum Sign {
     Leader,
     /// Needs attention: off, with a short flash.
     Fault,
+    /// Identifies the board to the administrator: flickering.
+    Identify,
 }
 
 /// A blink pattern.
@@ -37,6 +39,7 @@ impl Sign {
         match self {
             Self::Booting => Pattern::Blink(100, 100),
             Self::Seeking => Pattern::Blink(500, 500),
+            Self::Identify => Pattern::Blink(50, 50),
             Self::Member => Pattern::On,
             Self::Leader => Pattern::Blink(1900, 100),
             Self::Fault => Pattern::Blink(100, 900),

@@ -64,7 +64,8 @@ pub mod watchdog;
 
 pub use announcements::Announcements;
 pub use board::{
-    ReadBoardError, Sources, boot_id, description, hostname, model, platform, resources, uptime,
+    ReadBoardError, Sources, boot_id, description, hostname, model, platform, resources, serial,
+    uptime,
 };
 pub use metrics::metrics;
 pub use places::Places;

@@ -1,6 +1,18 @@
-//! The node's host name: the configured one, or one generated at the first boot.
+//! The node's host name: the configured one, or one generated at the first boot. Its cluster may
+//! assign another, which applies until the configured one changes.
 
-use std::{fs, path::Path};
+use std::{
+    convert::Infallible,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use bramble_peering::Peering;
+
+use crate::{CurrentAgent, Stopped};
+
+/// The node's own name and the assigned one, on two lines. It is only a cache for the next boot.
+pub(crate) const ASSIGNED_FILE: &str = "assigned-hostname";
 
 /// The file in the data directory that stores a generated name.
 const FILE: &str = "hostname";
@@ -26,6 +38,51 @@ pub fn resolve(configured: Option<&str>, data_dir: &Path, warnings: &mut Vec<Str
     // If this fails, the next boot generates another name. Names do not identify nodes.
     let _ = bramble_durable::write(&file, name.as_bytes());
     name
+}
+
+/// The name that the cluster last assigned in place of `own`, or else `own`.
+pub fn assigned(own: &str, data_dir: &Path) -> String {
+    let saved = fs::read_to_string(data_dir.join(ASSIGNED_FILE)).unwrap_or_default();
+    let names =
+        saved.split_once('\n').filter(|(replaced, name)| *replaced == own && !name.is_empty());
+    names.map_or(own, |(_, name)| name).to_owned()
+}
+
+/// Adopts the name that this node has in its cluster. A Linux host's kernel keeps its own.
+///
+/// # Errors
+/// If the agent stops.
+pub async fn follow(
+    agent: CurrentAgent,
+    peering: Peering,
+    data_dir: PathBuf,
+    is_appliance: bool,
+) -> Result<Infallible, Stopped> {
+    let own = peering.reported_description().hostname;
+    let mut current = peering.description().hostname;
+    let set_in_kernel = |name: &str| {
+        if is_appliance && let Err(error) = nix::unistd::sethostname(name) {
+            tracing::warn!(%error, "failed to set the host name");
+        }
+    };
+    set_in_kernel(&current);
+    let mut maps = agent.wait().await.network_map();
+    loop {
+        let name =
+            maps.borrow_and_update().boards.get(&peering.node_id()).map(|it| it.hostname.clone());
+        if let Some(name) = name.filter(|name| *name != current) {
+            tracing::info!(name, "this node has a new name");
+            peering.set_assigned_name(&name);
+            set_in_kernel(&name);
+            let (file, text) = (data_dir.join(ASSIGNED_FILE), format!("{own}\n{name}"));
+            let save = move || bramble_durable::write(&file, text.as_bytes());
+            if let Err(error) = bramble_threads::blocking(save).await {
+                tracing::warn!(%error, "failed to save the host name");
+            }
+            current = name;
+        }
+        maps.changed().await.map_err(|_| Stopped("the agent"))?;
+    }
 }
 
 fn generate() -> String {

@@ -1,7 +1,8 @@
 //! Leaving a cluster permanently.
 //!
 //! The cluster state is erased at the next daemon start, when nothing uses it, so a power cut does not
-//! change the outcome. The node then has a new identity and does not discover clusters automatically.
+//! change the outcome. The node then has a new identity and does not discover clusters automatically,
+//! unless it was reset.
 
 use std::{fs, io, path::Path};
 
@@ -9,8 +10,12 @@ use bramble_containers::Keeper;
 use bramble_peering::forget_identity;
 use futures_util::future::join_all;
 
+/// The file with the dashboard's certificate and key, which belong to the cluster.
+pub const DASHBOARD_CERTIFICATE: &str = "page";
 /// Marks a node that is leaving.
 const LEAVING: &str = "leaving";
+/// The content of [`LEAVING`] for a reset.
+const RESET: &[u8] = b"reset";
 /// Marks a node that has left, which disables discovery.
 const LEFT: &str = "left";
 /// Marks a Raft log that belongs to a cluster that this node has left for another.
@@ -23,7 +28,15 @@ const STOP_GRACE: std::time::Duration = std::time::Duration::from_secs(10);
 /// # Errors
 /// If the marker cannot be written.
 pub fn begin(data_dir: &Path) -> io::Result<()> {
+    if is_in_progress(data_dir) {
+        return Ok(());
+    }
     bramble_durable::write(&data_dir.join(LEAVING), b"")
+}
+
+/// Commits this node to leaving, and to discovering a cluster afterwards.
+pub(crate) fn begin_reset(data_dir: &Path) -> io::Result<()> {
+    bramble_durable::write(&data_dir.join(LEAVING), RESET)
 }
 
 /// Whether this node is leaving.
@@ -55,8 +68,14 @@ pub fn finish(data_dir: &Path) -> io::Result<()> {
         }
     }
     if is_leaving {
+        bramble_durable::remove_file(&data_dir.join(DASHBOARD_CERTIFICATE))?;
         forget_identity(&data_dir.join("peering")).map_err(io::Error::other)?;
-        bramble_durable::write(&data_dir.join(LEFT), b"")?;
+        bramble_durable::remove_file(&data_dir.join(crate::hostname::ASSIGNED_FILE))?;
+        if fs::read(data_dir.join(LEAVING))? == RESET {
+            bramble_durable::remove_file(&data_dir.join(LEFT))?;
+        } else {
+            bramble_durable::write(&data_dir.join(LEFT), b"")?;
+        }
         bramble_durable::remove_file(&data_dir.join(LEAVING))?;
         tracing::info!("this node has left its cluster");
     }

@@ -1,12 +1,15 @@
 //! The status LED, which shows the node's role and health.
 
-use std::convert::Infallible;
+use std::{convert::Infallible, time::Duration};
 
 use bramble_host::led::{Led, Sign};
 use bramble_manager::Manager;
 use bramble_peering::{Membership, Peering};
+use tokio::time::{Instant, sleep_until};
 
 use crate::{HealthWarnings, Stopped};
+
+const BLINK_DURATION: Duration = Duration::from_secs(30);
 
 /// Updates the LED whenever the role or the health changes.
 ///
@@ -21,17 +24,22 @@ pub async fn run(
     let mut membership = peering.membership();
     let mut leadership = manager.leadership();
     let mut warnings = warnings.watch();
+    let mut blink_until = Instant::now();
     loop {
         let is_member = matches!(*membership.borrow_and_update(), Membership::Member(_));
         let is_leader = leadership.borrow_and_update().is_leader_here;
         let has_warnings = !warnings.borrow_and_update().is_empty();
-        if let Err(error) = led.show(sign(is_member, is_leader, has_warnings)) {
+        let is_blinking = Instant::now() < blink_until;
+        let usual = sign(is_member, is_leader, has_warnings);
+        if let Err(error) = led.show(if is_blinking { Sign::Identify } else { usual }) {
             tracing::debug!(%error, "failed to set the status LED");
         }
         tokio::select! {
             changed = membership.changed() => changed.map_err(|_| Stopped("peering"))?,
             changed = leadership.changed() => changed.map_err(|_| Stopped("the manager"))?,
             Ok(()) = warnings.changed() => {}
+            () = peering.blink_requested() => blink_until = Instant::now() + BLINK_DURATION,
+            () = sleep_until(blink_until), if is_blinking => {}
         }
     }
 }

@@ -53,8 +53,16 @@ impl Membership for NodeMembership {
         self.peering.applicants()
     }
 
-    fn consent(&self, key: Digest) -> bool {
-        self.peering.consent(key)
+    fn consent(&self, key: Digest, name: &str) -> bool {
+        self.peering.consent(key, name)
+    }
+
+    fn blink(&self, key: Digest) {
+        self.peering.blink(key);
+    }
+
+    fn begin_reset(&self) -> Result<(), NodeError> {
+        leave::begin_reset(&self.data_dir).map_err(failed)
     }
 
     fn is_locked(&self) -> bool {

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     convert::Infallible,
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
     time::Instant,
 };
 
@@ -15,17 +15,21 @@ use bramble_cluster::{
 use bramble_threads::JoinSet;
 use tokio::{
     runtime::Handle,
-    sync::{mpsc, oneshot, watch},
+    sync::{Notify, mpsc, oneshot, watch},
 };
 
 use crate::{
     Admission, AdmissionRequest, Applicant, Clock, ClusterKey, ConnectError, Directory, DiskKey,
-    Instance, JoinError, JoinToken, Member, MemberList, MemberStatus, Membership, MembershipError,
-    Neighbours, PeerStream, Problem, Protocol,
+    Instance, JoinError, JoinRefusal, JoinToken, Member, MemberList, MemberStatus, Membership,
+    MembershipError, Neighbours, PeerStream, Problem, Protocol,
     connection::member_list::MembersFile,
     dial::Dialer,
     discovery::interfaces::OwnDescription,
-    join::{self, Credential, server::JoinServer},
+    join::{
+        self, Credential,
+        applicants::{MAC_LABEL, SERIAL_LABEL},
+        server::JoinServer,
+    },
     listen::IncomingQueues,
     trust::{
         authority::{self, AuthorityError, CERTIFICATE_LIFETIME},
@@ -84,6 +88,9 @@ pub(crate) struct Parts {
     pub(crate) description: OwnDescription,
     pub(crate) key: CurrentKey,
     pub(crate) applies: bool,
+    pub(crate) serial: OnceLock<String>,
+    pub(crate) assigned_name: watch::Sender<Option<String>>,
+    pub(crate) blink: Notify,
     pub(crate) status: watch::Sender<MemberStatus>,
     pub(crate) is_manager: watch::Sender<bool>,
     pub(crate) discovery: DiscoveryHandle,
@@ -135,6 +142,26 @@ impl Peering {
 
     /// This node's description, with its current addresses.
     pub fn description(&self) -> NodeDescription {
+        let mut description = self.reported_description();
+        if let Some(name) = &*self.0.assigned_name.borrow() {
+            description.hostname.clone_from(name);
+        }
+        description
+    }
+
+    /// Sets the host name that this node has in its cluster.
+    pub fn set_assigned_name(&self, name: &str) {
+        self.0.assigned_name.send_replace(Some(name.to_owned()));
+    }
+
+    /// Sets the serial number that a request for approval shows. Only the first call counts.
+    pub fn set_serial(&self, serial: String) {
+        self.0.serial.get_or_init(|| serial);
+    }
+
+    /// The description to send to a cluster. It has the configured host name, so that the cluster
+    /// notices when that changes.
+    pub fn reported_description(&self) -> NodeDescription {
         let authority = self.0.dialer.trust.signed_by();
         NodeDescription { authority, ..self.0.description.current() }
     }
@@ -243,7 +270,19 @@ impl Peering {
 
     async fn ask(&self, credential: Credential, peer: Peer) -> Result<Place, JoinError> {
         let Dialer { trust, problems, .. } = &self.0.dialer;
-        let asked = join::ask(trust, &credential, &self.description(), peer).await;
+        let mut description = self.reported_description();
+        if matches!(credential, Credential::Nothing) {
+            let hardware = [
+                (SERIAL_LABEL, self.0.serial.get().cloned()),
+                (MAC_LABEL, self.0.description.mac_address()),
+            ];
+            let labels = hardware.map(|(key, value)| (key.to_owned(), value.unwrap_or_default()));
+            description.engine_labels.extend(labels);
+        }
+        let asked = join::ask(trust, &credential, &description, peer).await;
+        if matches!(asked, Err(JoinError::Refused { refusal: JoinRefusal::Blink, .. })) {
+            self.0.blink.notify_one();
+        }
         if let Err(error) = &asked {
             problems.report(error.problem());
         }
@@ -273,7 +312,7 @@ impl Peering {
         let node = NodeAdmission {
             id: self.node_id(),
             spec: NodeSpec::default(),
-            description: self.description().for_admission(),
+            description: self.reported_description().for_admission(),
             key: self.0.dialer.trust.identity().public_key().digest(),
         };
         Ok(Founding { cluster, node })
@@ -389,8 +428,18 @@ impl Peering {
     }
 
     /// Approves the next request of the pending node with this key. Returns whether it exists.
-    pub fn consent(&self, key: Digest) -> bool {
-        self.0.join_server.applicants().consent(key, Instant::now())
+    pub fn consent(&self, key: Digest, name: &str) -> bool {
+        self.0.join_server.applicants().consent(key, name, Instant::now())
+    }
+
+    /// Asks the pending node with this key to blink its LED.
+    pub fn blink(&self, key: Digest) {
+        self.0.join_server.applicants().blink(key);
+    }
+
+    /// Waits until a cluster asks this node to blink its LED.
+    pub async fn blink_requested(&self) {
+        self.0.blink.notified().await;
     }
 
     /// Waits for a background task to fail, which is fatal to the daemon.

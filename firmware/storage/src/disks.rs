@@ -55,6 +55,8 @@ pub struct Disks {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Wanted {
+    /// The name that this node has in its cluster, once known.
+    hostname: Option<String>,
     disks: DiskSpecs,
     /// Whether a volume of this node mounts a device, which can be unplugged too.
     has_disk_volumes: bool,
@@ -92,7 +94,8 @@ impl Disks {
             let map = Arc::clone(&maps.borrow_and_update());
             let mut own = map.volumes.values().filter(|volume| volume.node == self.node.0);
             let has_disk_volumes = own.any(|it| it.copy.is_mount && !it.copy.is_shared);
-            let wanted = Wanted { disks: map.disks.clone(), has_disk_volumes };
+            let hostname = map.boards.get(&self.node.0).map(|node| node.hostname.clone());
+            let wanted = Wanted { hostname, disks: map.disks.clone(), has_disk_volumes };
             if map.generation != Default::default() && *self.wanted.borrow() != wanted {
                 self.wanted.send_replace(wanted);
             }
@@ -124,10 +127,14 @@ impl Disks {
         self.own().into_iter().map(describe).collect()
     }
 
+    fn hostname(&self) -> String {
+        self.wanted.borrow().hostname.as_ref().unwrap_or(&self.node.1).clone()
+    }
+
     /// The disks that this node should mount.
     fn own(&self) -> DiskSpecs {
         let mut disks = self.wanted.borrow().disks.clone();
-        disks.retain(|_, disk| disk.belongs_on(self.node.0, &self.node.1));
+        disks.retain(|_, disk| disk.belongs_on(self.node.0, &self.hostname()));
         disks
     }
 
@@ -136,7 +143,7 @@ impl Disks {
         let found =
             self.own().remove(name).filter(|it| it.file_system == "ext4" && !it.is_read_only);
         found.ok_or_else(|| {
-            DiskError::Refused(format!("{name} is not a writable ext4 disk of {}", self.node.1))
+            DiskError::Refused(format!("{name} is not a writable ext4 disk of {}", self.hostname()))
         })
     }
 

@@ -50,7 +50,7 @@ impl fmt::Debug for Reconciler {
 impl Reconciler {
     /// Runs forever. `warn` receives the complete list of health warnings after each round.
     pub async fn run(
-        self,
+        mut self,
         mut maps: watch::Receiver<Arc<NetworkMap>>,
         warn: impl Fn(Vec<String>) + Send,
     ) -> Infallible {
@@ -60,6 +60,9 @@ impl Reconciler {
         let mut memory = Memory::default();
         loop {
             let map = Arc::clone(&maps.borrow_and_update());
+            if let Some(own) = map.boards.get(&self.disk.node) {
+                self.disk.hostname.clone_from(&own.hostname);
+            }
             let pause = self.round(&map, &mut memory).await;
             warn(memory.warnings.clone());
             let pause = pause.or_else(|| directory.is_none().then_some(POLL_INTERVAL));

@@ -96,6 +96,7 @@ fn some_node(pinned: Option<Role>) -> bramble_cluster::Node {
         key: Digest::default(),
         number: 7,
         has_left: false,
+        configured_name: String::new(),
         wanted_since: Version::default(),
         version: Version(3),
         created_at: Timestamp::from_millis(1_700_000_000_123),

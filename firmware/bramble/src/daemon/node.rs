@@ -17,6 +17,7 @@ use bramble_api_types::swarm::JoinTokens;
 use bramble_build::Builder;
 use bramble_cluster::{
     DISKLESS_LABEL, DISKS_LABEL, NodeDescription, REPLICATION_LABEL, Timestamp, chain,
+    settings::MQTT_OVERRIDE_LABEL,
 };
 use bramble_config::Config;
 use bramble_containers::Keeper;
@@ -33,12 +34,12 @@ use bramble_node::{
     CurrentAgent, HealthWarnings, NodeMembership, ThisNode, admin_password, capabilities,
     corruption,
     discovery::{self, Intent, Request},
-    leave, led, members,
+    hostname, leave, led, members,
     os::{
         LocalOs, import,
         trial::{self, TrialMonitor},
     },
-    registries, status_file, uplink,
+    registries, reset_file, status_file, uplink,
 };
 use bramble_peering::{BoxedStream, ClusterKey, Discovery, PORT, Peering, PeeringConfig, Protocol};
 use bramble_storage::{backup::BackupState, disks, mirror};
@@ -50,7 +51,10 @@ use tokio::{
 };
 use tracing::info;
 
-use self::tasks::{Tasks, serve_api, serve_dashboard, start_controllers, start_disks};
+use self::tasks::{
+    Tasks, password_sources, serve_api, serve_dashboard, start_certificate, start_controllers,
+    start_disks,
+};
 use super::Daemon;
 use crate::appliance::services;
 
@@ -102,6 +106,7 @@ pub(crate) async fn run(
     let network = daemon.appliance.then(start_services);
     let start = async || start(daemon, &config, report.as_ref(), &warnings, raft).await;
     let parts = corruption::start(&daemon.data_dir, daemon.recover, &warnings, start).await?;
+    let was_member = parts.peering.membership().borrow().member().is_some();
     let keeper = parts.keeper.clone();
     tasks.spawn(async { Ok(bramble_containers::attend(keeper).await?) });
     let (requests, discovers) =
@@ -113,18 +118,18 @@ pub(crate) async fn run(
     tasks.spawn(async move { Ok(engine.supervise().await) });
     let control = control(daemon, &config, report.as_ref(), &parts, membership).await;
     start_controllers(daemon, &config, &parts, &control, &mut tasks);
+    tasks::follow_settings(daemon, &config, &parts, &control, &mut tasks);
     start_disks(&parts, &control, &mut tasks);
-    let router = serve_api(&config, &parts, &control, Arc::clone(&socket), &mut tasks)?;
+    let certificate = start_certificate(daemon, &parts, &control, &mut tasks)?;
+    let router =
+        serve_api(&config, &parts, &control, &certificate, Arc::clone(&socket), &mut tasks)?;
     let dashboard_fingerprint =
-        serve_dashboard(daemon, &config, &parts, &control, router, &mut tasks)?;
+        serve_dashboard(daemon, &config, &parts, &control, router, certificate, &mut tasks);
     let Parts { peering, manager, agent, os, .. } = &parts;
     let disk = report.as_ref().and_then(|report| report.disk.clone());
-    if let Some(password) = config.owner.password.clone() {
-        let (control, file) = (Arc::clone(&control), daemon.config.clone());
-        tasks.spawn(
-            admin_password::run(control, password, file, disk.clone(), warnings.clone()).map(Ok),
-        );
-    }
+    let sources = password_sources(daemon, &config, disk.clone(), was_member);
+    let context = Arc::clone(&control);
+    tasks.spawn(admin_password::run(context, peering.clone(), sources, warnings.clone()).map(Ok));
     if let Some(network) = network.clone() {
         services::say_ready(report.as_ref());
         if let Some(led) = Led::of_this_board(&Sources::default()) {
@@ -133,24 +138,23 @@ pub(crate) async fn run(
             );
         }
         if let Some(disk) = disk {
+            tasks.spawn(reset_file::run(control.clone(), disk.clone(), warnings.clone()).map(Ok));
             tasks.spawn(status_file::run(disk, network, peering.clone(), warnings.clone()).map(Ok));
         }
     }
     let (os, cluster, socket_path) = (os.clone(), control.cluster.clone(), daemon.socket());
     let monitor = TrialMonitor { os, cluster, agent: agent.clone(), network, socket: socket_path };
     tasks.spawn(monitor.run(trial).map(Ok));
-    if let Some(mqtt) = config.mqtt.clone() {
-        let sources = bramble_telemetry::Sources {
-            control,
-            agent: agent.clone(),
-            peering: peering.clone(),
-            warnings: warnings.clone(),
-            is_appliance: parts.os.is_appliance(),
-            power,
-            dashboard_fingerprint,
-        };
-        tasks.spawn(bramble_telemetry::run(mqtt, sources).err_into());
-    }
+    let sources = bramble_telemetry::Sources {
+        control,
+        agent: agent.clone(),
+        peering: peering.clone(),
+        warnings: warnings.clone(),
+        is_appliance: parts.os.is_appliance(),
+        power,
+        dashboard_fingerprint,
+    };
+    tasks.spawn(bramble_telemetry::run(config.mqtt.clone(), sources).err_into());
     supervise(daemon, &parts, &socket, tasks, signals).await
 }
 
@@ -213,8 +217,15 @@ async fn start(
     warnings: &HealthWarnings,
     raft: &Handle,
 ) -> Result<Parts> {
-    let mut description = describe(config)?;
+    let mut description = describe(daemon, config)?;
     add_storage_labels(&mut description, daemon);
+    if let Some(mqtt) = &config.mqtt {
+        let broker = if mqtt.broker.is_some() { "builtin" } else { "external" };
+        description.engine_labels.insert(MQTT_OVERRIDE_LABEL.to_owned(), broker.to_owned());
+    }
+    if daemon.appliance {
+        bramble_node::time_zone::restore(&daemon.data_dir);
+    }
     let keeper = Keeper::connect(&daemon.layout().socket()).await?;
     if leave::is_in_progress(&daemon.data_dir) {
         leave::stop_tasks(&keeper).await;
@@ -235,6 +246,8 @@ async fn start(
     let peering = Peering::start_with_raft_runtime(settings, raft.clone())
         .await
         .context("failed to start cluster communication")?;
+    peering.set_assigned_name(&hostname::assigned(&description.hostname, &daemon.data_dir));
+    peering.set_serial(bramble_host::serial(&Sources::default()).unwrap_or_default());
     info!(node = %peering.node_id(), hostname = %description.hostname, "node starting");
     let folder = daemon.data_dir.join("consensus");
     import::commit_before_import(report, &folder, peering.node_id()).await?;
@@ -256,7 +269,8 @@ async fn start(
     let networks = networks.context("failed to load this node's networks")?;
     let own = EngineOptions { keeper: keeper.clone(), images: images.clone(), networks };
     let engine = bramble_threads::spawn_blocking(|| Engine::open(own)).await??;
-    let os = LocalOs::new(&daemon.data_dir, &daemon.run_dir, report, peering.clone());
+    let os = LocalOs::new(&daemon.data_dir, &daemon.run_dir, report, peering.clone())
+        .with_host_config(daemon.config.as_deref().filter(|_| !daemon.appliance));
     let warnings = warnings.clone();
     Ok(Parts { keeper, engine, links, images, peering, manager, agent, restart, warnings, os })
 }
@@ -327,13 +341,16 @@ fn start_discovery(
     network: Option<watch::Receiver<Status>>,
     tasks: &mut Tasks,
 ) -> Result<(mpsc::Sender<Request>, bool)> {
-    tasks.spawn(discovery::announce(peering.clone(), manager.clone()).err_into());
     tasks.spawn(members::follow(agent.clone(), manager.clone(), peering.clone()).err_into());
+    let names =
+        hostname::follow(agent.clone(), peering.clone(), daemon.data_dir.clone(), daemon.appliance);
+    tasks.spawn(names.err_into());
     let intent = Intent::from_config(&config.cluster, &daemon.data_dir, daemon.appliance)?;
     let (discovers, data_dir) = (!matches!(intent, Intent::Wait), daemon.data_dir.clone());
     let (requests, queue) = mpsc::channel(REQUESTS);
     let discovery =
         discovery::Discovery::new(peering.clone(), manager.clone(), data_dir, intent, queue);
+    tasks.spawn(discovery.announce().err_into());
     tasks.spawn(async move {
         if let Some(network) = network {
             uplink::wait_for_address(network).await;
@@ -416,9 +433,13 @@ async fn control(
 }
 
 /// The initial node description. The label with health warnings is maintained separately.
-fn describe(config: &Config) -> Result<NodeDescription> {
-    let (hostname, labels) = (config.board.hostname.as_deref(), config.board.labels.clone());
-    let version = env!("CARGO_PKG_VERSION");
+fn describe(daemon: &Daemon, config: &Config) -> Result<NodeDescription> {
+    let (configured, labels) = (config.board.hostname.as_deref(), config.board.labels.clone());
+    // An appliance's kernel may have the name that the cluster assigned.
+    let resolve = || hostname::resolve(configured, &daemon.data_dir, &mut Vec::new());
+    let own = daemon.appliance.then(resolve);
+    let hostname = own.as_deref().or(configured);
+    let version = bramble_node::os::image::version();
     bramble_host::description(&Sources::default(), hostname, version, labels)
         .context("failed to read this host's system information")
 }

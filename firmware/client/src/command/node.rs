@@ -1,5 +1,8 @@
 //! `bramble node …`
 
+mod pending;
+mod reset;
+
 use anyhow::Result;
 use bramble_api_types as types;
 use clap::{Subcommand, ValueEnum};
@@ -61,13 +64,23 @@ pub enum Node {
         labels_removed: Vec<String>,
     },
     /// Approve pending nodes that have no cluster key, or list them if none is specified
-    Admit {
-        /// Hostnames or addresses
-        #[arg(value_name = "NODE")]
-        boards: Vec<String>,
-        #[command(flatten)]
-        format: ListFormat,
+    Admit(pending::Admit),
+    /// Make a pending node flicker its LED for 30 seconds
+    Blink {
+        /// Hostname or address
+        node: String,
     },
+    /// Reject pending nodes, or list the rejected ones if none is specified
+    Reject(pending::Reject),
+    /// Rename a node; constraints and backup targets with its old name keep working
+    Rename {
+        /// ID or hostname (`self` for the connected node)
+        node: String,
+        /// New hostname
+        name: String,
+    },
+    /// Make a node leave the cluster and start as a new node; its files stay on its disk
+    Reset(reset::Reset),
     /// Pin nodes as managers
     Promote {
         /// IDs or hostnames
@@ -128,7 +141,11 @@ impl Node {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         match self {
             Self::Ls { filters, format } => list(client, &filters, &format).await,
-            Self::Admit { boards, format } => admit(client, &boards, &format).await,
+            Self::Admit(admit) => admit.run(client).await,
+            Self::Blink { node } => pending::blink(client, &node).await,
+            Self::Reject(reject) => reject.run(client).await,
+            Self::Rename { node, name } => rename(client, &node, &name).await,
+            Self::Reset(reset) => reset.run(client).await,
             Self::Logs(logs) => logs.run(client).await,
             Self::Inspect { nodes, format } => {
                 let mut paths = Vec::new();
@@ -232,22 +249,10 @@ async fn own_id(client: &Client) -> Result<String> {
     Ok(client.get::<types::system::SystemInfo>("/info", &Query::new()).await?.swarm.node_id)
 }
 
-async fn admit(client: &Client, boards: &[String], format: &ListFormat) -> Result<()> {
-    for board in boards {
-        let path = format!("/bramble/applicants/{}/admit", escape(board));
-        client.trigger(&path, &Query::new()).await?;
-        print(&format!("{board}\n"))?;
-    }
-    if boards.is_empty() {
-        let waiting: Vec<types::live::PendingNode> =
-            client.get("/bramble/applicants", &Query::new()).await?;
-        let mut table = Table::new(&[("HOSTNAME", "Hostname"), ("ADDRESS", "Address")]);
-        for it in waiting {
-            table.row([("ID", it.id), ("Hostname", it.name), ("Address", it.address)]);
-        }
-        table.print(format)?;
-    }
-    Ok(())
+async fn rename(client: &Client, node: &str, name: &str) -> Result<()> {
+    let path = format!("/bramble/nodes/{}/rename", escape(&resolve(client, node).await?));
+    client.trigger(&path, &Query::new().with("name", name)).await?;
+    print(&format!("{name}\n"))
 }
 
 async fn list(client: &Client, filters: &[String], format: &ListFormat) -> Result<()> {

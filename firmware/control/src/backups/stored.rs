@@ -58,13 +58,20 @@ pub(super) async fn search(
         all.warnings.extend(list.warnings);
     }
     if let Some(only) = only {
-        let is_there = |file: &BackupFile| {
-            let nodes = [None, Some(&*file.hostname), Some(&*file.node)];
-            location(&file.location).is_ok_and(|at| nodes.iter().any(|it| at.on_node(*it) == only))
-        };
-        all.backups.retain(is_there);
+        all.backups.retain(|file| {
+            file.node.parse().is_ok_and(|node| is_at(control, node, &file.location, &only))
+        });
     }
     all
+}
+
+/// Whether `target` means a location on a node, by any of the node's names or by none.
+pub(super) fn is_at(control: &Control, node: NodeId, place: &str, target: &BackupTarget) -> bool {
+    let (map, id) = (control.node.network_map(), node.to_string());
+    let own = (node == control.cluster.node).then(|| control.node.facts().description.hostname);
+    let names = map.boards.get(&node).into_iter().flat_map(|it| it.names()).map(Some);
+    let mut names = names.chain([None, Some(&*id), own.as_deref()]);
+    location(place).is_ok_and(|at| names.any(|name| at.on_node(name) == *target))
 }
 
 /// The locations to search, and a warning for each that cannot be reached.

@@ -30,11 +30,15 @@ pub(super) fn render(before: &View, control: &Control) -> View {
         objects.insert(key, text);
     };
     let problems = Some(health::problems(&state, (control.cluster.now)()));
-    put("cluster ".to_owned(), text(&json::Cluster { has_quorum: leader.is_some(), problems }));
+    let time_zone = state.settings().get(bramble_cluster::settings::TIME_ZONE).map(str::to_owned);
+    put(
+        "cluster ".to_owned(),
+        text(&json::Cluster { has_quorum: leader.is_some(), problems, time_zone }),
+    );
     for node in state.nodes().values() {
         put(format!("board {}", node.id), text(&of_node(node, leader)));
     }
-    for pending in nodes::pending(control) {
+    for pending in nodes::pending::list(control) {
         put(format!("applicant {}", pending.id), text(&pending));
     }
     for (node, vitals) in (control.cluster.vitals)() {

@@ -4,9 +4,14 @@
 /** @typedef {'good' | 'warning' | 'bad' | 'busy' | 'neutral'} Tone */
 /** @typedef {{tone: Tone, label: string}} Status */
 
-/** @typedef {{has_quorum: boolean, problems?: Problem[] | null}} Cluster */
+/** @typedef {{has_quorum: boolean, problems?: Problem[] | null, time_zone?: string}} Cluster */
 /** @typedef {{kind: string, label: string, object: string, id: string, name: string, text: string}} Problem */
-/** @typedef {{id: string, name: string, address: string, is_admitted: boolean}} PendingNode */
+/**
+ * @typedef {{
+ *   id: string, name: string, address: string, is_admitted: boolean, is_rejected?: boolean, model?: string,
+ *   serial?: string, mac?: string,
+ * }} PendingNode
+ */
 /** @typedef {{name: string, revision: number | null, is_stopped: boolean}} Stack */
 /** @typedef {{published: number, target: number, protocol: string}} Port */
 

@@ -1,7 +1,6 @@
-// Problems, nodes that wait for approval, and a node's load.
+// Problems, and a node's load.
 
-import { post, url } from '../lib/api.js';
-import { pendingNodes, readings } from '../lib/live.js';
+import { readings } from '../lib/live.js';
 import { currentHash, href } from '../lib/router.js';
 import { problemStatus } from '../lib/status.js';
 import { useState } from '../vendor/hooks.mjs';
@@ -52,19 +51,6 @@ export function Problems({ problems }) {
       ${isExpanded ? 'Show fewer' : `Show all ${problems.length} problems`}
     <//>`}
   </section>`;
-}
-
-/** @type {() => View} */
-export function PendingNodes() {
-  return pendingNodes().map(({ id, name, address, is_admitted }) => {
-    const approve = html`<${Button} changes small kind="primary" busy=${is_admitted}
-      onClick=${() => post(url`/bramble/applicants/${id}/admit`)}>
-      ${is_admitted ? 'Joining…' : `Approve ${name}`}
-    <//>`;
-    return html`<${Notice} key=${id} tone="busy" title="${name} wants to join" actions=${approve}>
-      The request comes from ${address}. Every node has full access to the cluster: approve only your own.
-    <//>`;
-  });
 }
 
 /** @type {(props: {id: string}) => View} */

@@ -1,6 +1,6 @@
 //! Health warnings for duplicate node identities and host names.
 
-use std::convert::Infallible;
+use std::{collections::BTreeSet, convert::Infallible};
 
 use bramble_cluster::{ClusterState, NodeState};
 use bramble_manager::Manager;
@@ -30,13 +30,13 @@ pub async fn watch(
     }
 }
 
-/// Warnings for host names that several live nodes have. Names only matter to people.
+/// Warnings for host names that several live nodes have. Former names count.
 fn duplicate_names(state: &ClusterState) -> Vec<String> {
     let mut names: Vec<&str> = state
         .nodes()
         .values()
         .filter(|node| node.status.state != NodeState::Down)
-        .map(|node| node.description.hostname.as_str())
+        .flat_map(|node| node.names().collect::<BTreeSet<_>>())
         .collect();
     names.sort_unstable();
     names
@@ -44,7 +44,10 @@ fn duplicate_names(state: &ClusterState) -> Vec<String> {
         .filter(|same| same.len() > 1)
         .map(|same| {
             let name = same.first().copied().unwrap_or_default();
-            format!("{} nodes are named {name}: give each a unique hostname", same.len())
+            format!(
+                "{} nodes are named {name}: rename them by ID with `bramble node rename`",
+                same.len()
+            )
         })
         .collect()
 }

@@ -127,6 +127,21 @@ impl OwnDescription {
         });
     }
 
+    /// The MAC address of the interface with this node's first address, as a router lists it.
+    pub(crate) fn mac_address(&self) -> Option<String> {
+        let own = self.current().addresses.first()?.ip();
+        let has_it = |it: &InterfaceAddress| {
+            it.address.is_some_and(|address| {
+                address.as_sockaddr_in().is_some_and(|v4| v4.ip() == own)
+                    || address.as_sockaddr_in6().is_some_and(|v6| v6.ip() == own)
+            })
+        };
+        let name = getifaddrs().ok()?.find(has_it)?.interface_name;
+        let mut entries = getifaddrs().ok()?.filter(|it| it.interface_name == name);
+        let bytes = entries.find_map(|it| it.address?.as_link_addr()?.addr())?;
+        Some(bytes.map(|byte| format!("{byte:02x}")).join(":"))
+    }
+
     /// Sets the advertised schema capabilities.
     pub(crate) fn set_vocabulary(&self, understands: Vocabulary) {
         self.description.send_modify(|description| description.understands = understands);

@@ -8,13 +8,19 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_cluster::{Digest, NodeAdmission, NodeId};
+use bramble_cluster::{Digest, MODEL_LABEL, NodeAdmission, NodeId};
+
+use crate::JoinRefusal;
+
+/// Engine labels that only a request for approval has. They never enter the cluster state.
+pub(crate) const SERIAL_LABEL: &str = "pending.serial";
+pub(crate) const MAC_LABEL: &str = "pending.mac";
 
 /// Maximum pending nodes.
 const APPLICANTS: usize = 32;
 /// A pending node and its approval expire after this long without a request.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
-/// Maximum displayed host name length.
+/// Maximum length of a self-reported text.
 const NAME: usize = 63;
 
 /// A node waiting for approval to join.
@@ -30,6 +36,17 @@ pub struct Applicant {
     pub node: NodeId,
     /// Whether it is approved, so that its next request succeeds.
     pub has_consent: bool,
+    /// Its self-reported model.
+    pub model: String,
+    /// Its self-reported serial number.
+    pub serial: String,
+    /// Its self-reported MAC address.
+    pub mac: String,
+    /// Whether its release can blink on request and accept a name.
+    pub is_current: bool,
+    /// The name that the administrator chose, or empty.
+    name: String,
+    must_blink: bool,
 }
 
 /// The pending nodes, each with the time of its last request.
@@ -37,31 +54,65 @@ pub struct Applicant {
 pub(crate) struct Applicants(Vec<(Applicant, Instant)>);
 
 impl Applicants {
-    /// Records a request and returns whether the node is approved.
-    pub(crate) fn ask(&mut self, node: &NodeAdmission, address: IpAddr, now: Instant) -> bool {
+    /// Records a request, and refuses it unless the node is approved.
+    pub(crate) fn ask(
+        &mut self,
+        node: &NodeAdmission,
+        address: IpAddr,
+        now: Instant,
+    ) -> Result<(), JoinRefusal> {
         self.forget(now);
         let is_it = |it: &Applicant| (it.key, it.node) == (node.key, node.id);
         if let Some((known, asked)) = self.0.iter_mut().find(|(it, _)| is_it(it)) {
             *asked = now;
-            return known.has_consent;
+            return match std::mem::take(&mut known.must_blink) {
+                _ if known.has_consent => Ok(()),
+                true => Err(JoinRefusal::Blink),
+                false => Err(JoinRefusal::Waiting),
+            };
         }
         self.0.retain(|(other, _)| other.address != address && other.key != node.key);
         if self.0.len() < APPLICANTS {
-            let letters = node.description.hostname.chars().filter(char::is_ascii_graphic);
-            let (hostname, has_consent) = (letters.take(NAME).collect(), false);
-            self.0.push((
-                Applicant { key: node.key, hostname, address, node: node.id, has_consent },
-                now,
-            ));
+            let labels = &node.description.engine_labels;
+            let label = |name: &str| printable(labels.get(name).map_or("", String::as_str));
+            let applicant = Applicant {
+                key: node.key,
+                hostname: printable(&node.description.hostname).replace(' ', ""),
+                address,
+                node: node.id,
+                has_consent: false,
+                model: label(MODEL_LABEL),
+                serial: label(SERIAL_LABEL),
+                mac: label(MAC_LABEL),
+                is_current: labels.contains_key(MAC_LABEL),
+                name: String::new(),
+                must_blink: false,
+            };
+            self.0.push((applicant, now));
         }
-        false
+        Err(JoinRefusal::Waiting)
     }
 
     /// Approves the pending node with this key. Returns `false` if there is none.
-    pub(crate) fn consent(&mut self, key: Digest, now: Instant) -> bool {
+    pub(crate) fn consent(&mut self, key: Digest, name: &str, now: Instant) -> bool {
         self.forget(now);
-        let found = self.0.iter_mut().find(|(it, _)| it.key == key);
-        found.map(|(it, _)| it.has_consent = true).is_some()
+        self.find(key).map(|it| (it.has_consent, it.name) = (true, name.to_owned())).is_some()
+    }
+
+    /// Answers the next request of this node with [`JoinRefusal::Blink`].
+    pub(crate) fn blink(&mut self, key: Digest) {
+        if let Some(applicant) = self.find(key) {
+            applicant.must_blink = applicant.is_current;
+        }
+    }
+
+    /// The name that a node was approved under, or empty.
+    pub(crate) fn chosen_name(&mut self, key: Digest) -> String {
+        self.find(key).map(|it| it.name.clone()).unwrap_or_default()
+    }
+
+    fn find(&mut self, key: Digest) -> Option<&mut Applicant> {
+        self.0.iter_mut().map(|(it, _)| it).find(|it| it.key == key)
     }
 
     pub(crate) fn list(&mut self, now: Instant) -> Vec<Applicant> {
@@ -72,6 +123,10 @@ impl Applicants {
     fn forget(&mut self, now: Instant) {
         self.0.retain(|(_, asked)| now.saturating_duration_since(*asked) < FORGOTTEN_AFTER);
     }
+}
+
+fn printable(text: &str) -> String {
+    text.chars().filter(|letter| matches!(letter, ' '..='~')).take(NAME).collect()
 }
 
 #[cfg(test)]
@@ -94,22 +149,37 @@ mod tests {
     #[test]
     fn approval_is_bound_to_one_key_and_expires() {
         let (mut all, now, pi) = (Applicants::default(), Instant::now(), board(1, 1));
-        assert!(!all.consent(pi.key, now), "nobody is let in before he asks");
-        assert!(!all.ask(&pi, at(1), now) && !all.ask(&pi, at(1), now));
+        assert!(!all.consent(pi.key, "", now), "a node must ask first");
+        assert!(all.ask(&pi, at(1), now).is_err() && all.ask(&pi, at(1), now).is_err());
         assert_eq!(all.list(now)[0].hostname, "pi-4");
-        assert!(all.consent(pi.key, now));
-        assert!(!all.ask(&board(1, 2), at(2), now), "the same name and id are not enough");
-        assert!(all.ask(&pi, at(1), now));
-        assert!(!all.ask(&pi, at(1), now + FORGOTTEN_AFTER));
+        assert!(all.consent(pi.key, "", now));
+        assert!(all.ask(&board(1, 2), at(2), now).is_err(), "the same name and id are not enough");
+        assert!(all.ask(&pi, at(1), now).is_ok());
+        assert!(all.ask(&pi, at(1), now + FORGOTTEN_AFTER).is_err());
+    }
+
+    #[test]
+    fn hardware_is_bounded_text_and_an_older_release_is_not_asked_to_blink() {
+        let (mut all, now, mut new) = (Applicants::default(), Instant::now(), board(1, 1));
+        new.description.engine_labels.insert(MAC_LABEL.to_owned(), "\u{202e}a\r".repeat(99));
+        for (node, host, answer) in
+            [(new, 1, JoinRefusal::Blink), (board(2, 2), 2, JoinRefusal::Waiting)]
+        {
+            all.ask(&node, at(host), now).unwrap_err();
+            all.blink(node.key);
+            assert_eq!(all.ask(&node, at(host), now), Err(answer));
+            assert_eq!(all.ask(&node, at(host), now), Err(JoinRefusal::Waiting));
+        }
+        assert_eq!(all.list(now)[0].mac, "a".repeat(NAME));
     }
 
     #[test]
     fn each_address_gets_one_entry_and_evicts_no_other() {
         let (mut all, now) = (Applicants::default(), Instant::now());
-        all.ask(&board(1, 1), at(1), now);
-        assert!(!(2..200).any(|key| all.ask(&board(2, key), at(2), now)));
+        all.ask(&board(1, 1), at(1), now).unwrap_err();
+        assert!(!(2..200).any(|key| all.ask(&board(2, key), at(2), now).is_ok()));
         assert_eq!(all.list(now).len(), 2);
-        assert!(!(2..200).any(|key| all.ask(&board(2, key), at(key), now)));
+        assert!(!(2..200).any(|key| all.ask(&board(2, key), at(key), now).is_ok()));
         assert_eq!((all.list(now).len(), all.list(now)[0].address), (APPLICANTS, at(1)));
     }
 }

@@ -91,6 +91,9 @@ pub enum JoinRefusal {
     /// The node has no credential and is not approved yet.
     #[error("waiting for approval on the dashboard or with `bramble node admit`")]
     Waiting,
+    /// [`Self::Waiting`], with a request to blink the LED. Only sent to nodes that report hardware.
+    #[error("waiting for approval; the administrator asked this node to blink its LED")]
+    Blink,
 }
 
 /// How a joining node was authorized.

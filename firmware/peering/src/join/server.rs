@@ -23,7 +23,7 @@ use crate::{
     Directory, JoinMethod, JoinRefusal, NodeCertificate, PublicKey,
     connection::{frame, handshake_limit::HandshakePermit, table::ConnectionTable},
     hello::HANDSHAKE_TIMEOUT,
-    join::applicants::Applicants,
+    join::applicants::{Applicants, MAC_LABEL, SERIAL_LABEL},
     join::messages::{
         Admitted, Answer, Ask, CredentialProof, Elsewhere, JOIN_FRAME_BYTES, possession_message,
     },
@@ -55,6 +55,8 @@ pub struct AdmissionRequest {
     pub method: JoinMethod,
     /// The source address.
     pub from: SocketAddr,
+    /// The host name that the administrator chose at approval, or empty.
+    pub name: String,
     reply: oneshot::Sender<Result<Admission, JoinRefusal>>,
 }
 
@@ -195,7 +197,7 @@ impl JoinServer {
             }
             Err(refusal) => {
                 permit.failed(Instant::now());
-                if refusal != JoinRefusal::Waiting {
+                if !matches!(refusal, JoinRefusal::Waiting | JoinRefusal::Blink) {
                     tracing::warn!(%node, %from, "join request rejected: {refusal}");
                 }
                 Answer::Refused(refusal)
@@ -265,8 +267,8 @@ impl JoinServer {
             CredentialProof::Nothing => {
                 let (description, method) = (question.description.clone(), JoinMethod::Consent);
                 let node = admission(question.node, description, question.public_key, method);
-                let has_consent = self.applicants().ask(&node, question.from.ip(), Instant::now());
-                has_consent.then_some((method, None)).ok_or(JoinRefusal::Waiting)
+                self.applicants().ask(&node, question.from.ip(), Instant::now())?;
+                Ok((method, None))
             }
             CredentialProof::Certificate => {
                 let shown = question.shown.ok_or(JoinRefusal::NotProven)?;
@@ -306,13 +308,15 @@ impl JoinServer {
 
     async fn request(
         &self,
-        node: NodeAdmission,
+        mut node: NodeAdmission,
         public_key: PublicKey,
         method: JoinMethod,
         from: SocketAddr,
     ) -> Result<Admission, JoinRefusal> {
         let (reply, answered) = oneshot::channel();
-        let request = AdmissionRequest { node, public_key, method, from, reply };
+        node.description.engine_labels.retain(|key, _| key != MAC_LABEL && key != SERIAL_LABEL);
+        let name = self.applicants().chosen_name(node.key);
+        let request = AdmissionRequest { node, public_key, method, from, name, reply };
         self.sender.try_send(request).map_err(|_| JoinRefusal::Busy)?;
         match timeout(ADMISSION_TIMEOUT, answered).await {
             Ok(Ok(outcome)) => outcome,

@@ -84,10 +84,12 @@ impl Backups {
     pub fn remote_node(&self, target: &BackupTarget) -> Result<Option<NodeId>> {
         let BackupTarget::Volume { node: Some(name), .. } = target else { return Ok(None) };
         let map = self.cluster.map();
-        let named =
-            map.boards.iter().filter(|(id, it)| it.hostname == *name || id.to_string() == *name);
+        let named = map
+            .boards
+            .iter()
+            .filter(|(id, it)| it.names().any(|own| own == name) || id.to_string() == *name);
         // A replaced node may still be listed under the same host name.
-        match named.max_by_key(|(_, node)| node.is_ready) {
+        match named.max_by_key(|(_, node)| (node.is_ready, node.hostname == *name)) {
             Some((id, _)) if *id == self.cluster.node() => Ok(None),
             Some((id, node)) if node.is_ready => Ok(Some(*id)),
             Some(_) => Err(BackupError::Unavailable(format!("target node {name} is down"))),

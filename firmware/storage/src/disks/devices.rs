@@ -39,7 +39,7 @@ impl Disks {
             }
             let devices = disks.devices().into_iter().map(|(_, device)| device).collect();
             let data = disks.boot_disk.as_ref().and_then(|_| data::location(disks.layout()));
-            Ok(NodeDisks { node: disks.node.1.clone(), devices, mounts, data })
+            Ok(NodeDisks { node: disks.hostname(), devices, mounts, data })
         })
         .await
     }

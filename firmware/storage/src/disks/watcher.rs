@@ -164,7 +164,7 @@ impl Watcher {
 
     fn step(&mut self, disks: &Disks, mounts: &Mounts, has_stale_users: bool) {
         let mut own = self.stored.clone().unwrap_or_default();
-        own.retain(|_, disk| disk.belongs_on(disks.node.0, &disks.node.1));
+        own.retain(|_, disk| disk.belongs_on(disks.node.0, &disks.hostname()));
         let (layout, mut points) = (disks.layout(), BTreeSet::new());
         self.memories.retain(|key, _| own.iter().any(|(name, disk)| disk.mount_name(name) == *key));
         for (name, disk) in own {

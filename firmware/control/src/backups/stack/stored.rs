@@ -21,7 +21,7 @@ use crate::{
     Control, ControlError,
     backups::{
         local, location,
-        stored::{LIST_TIMEOUT, parse_all, wanted_targets},
+        stored::{LIST_TIMEOUT, is_at, parse_all, wanted_targets},
     },
     cluster_backup::OwnImage,
     peer::{self, Call, escape},
@@ -53,13 +53,10 @@ pub async fn list(
     let nodes = [control.cluster.node].into_iter().chain(peer::others(control));
     let mut locations = BTreeMap::<String, Views>::new();
     for (node, listed) in join_all(nodes.map(|node| of_node(control, node, &wanted))).await {
-        let (id, host) = (node.to_string(), hostname(control, node));
+        let host = hostname(control, node);
         warnings.extend(listed.is_none().then(|| format!("node {host} did not list its backups")));
         for (place, inventory) in listed.unwrap_or_default() {
-            let is_there = |only: &BackupTarget| {
-                let names = [None, Some(&*host), Some(&*id)];
-                location(&place).is_ok_and(|at| names.iter().any(|name| at.on_node(*name) == *only))
-            };
+            let is_there = |only: &BackupTarget| is_at(control, node, &place, only);
             match inventory {
                 _ if !only.as_ref().is_none_or(is_there) => {}
                 Ok(inventory) => locations.entry(place).or_default().extend([(node, inventory)]),

@@ -4,6 +4,7 @@ import { get, post, saveFile, url } from '../../lib/api.js';
 import { capitalize } from '../../lib/format.js';
 import { Button, Dialog, FormDialog, html, Menu, Resource, toast, useResource, useState } from '../../ui.js';
 import { Effects } from './effects.js';
+import { RenameDialog, ResetDialog } from './identity.js';
 
 /** @import {Node, View} from '../../lib/types.js' */
 
@@ -86,10 +87,13 @@ export function NodeActions({ node, isAppliance }) {
     await updateNode(node.id, () => ({ Availability: 'active' }));
     toast(`Activated ${node.name}.`);
   };
+  const OpenDialog = { rename: RenameDialog, reset: ResetDialog }[operation] ?? OperationDialog;
   const items = [
+    { label: 'Rename', icon: 'pencil', onSelect: () => setOperation('rename') },
     { label: 'Download diagnostics', icon: 'download', onSelect: () => downloadDiagnostics([node]) },
     isAppliance && { label: 'Reboot', icon: 'rotate-cw', danger: true, onSelect: () => setOperation('reboot') },
     isAppliance && { label: 'Power off', icon: 'power', danger: true, onSelect: () => setOperation('off') },
+    { label: 'Reset', icon: 'undo-2', danger: true, onSelect: () => setOperation('reset') },
   ];
   return html`
     ${node.state === 'ready' && html`
@@ -98,5 +102,5 @@ export function NodeActions({ node, isAppliance }) {
       ? html`<${Button} changes icon="log-out" onClick=${() => setOperation('drain')}>Drain<//>`
       : html`<${Button} changes kind="primary" icon="play" onClick=${activate}>Activate<//>`)}
     ${isServing(node) && html`<${Menu} label=${`Actions for ${node.name}`} items=${items} />`}
-    ${operation && html`<${OperationDialog} node=${node} operation=${operation} onClose=${() => setOperation('')} />`}`;
+    ${operation && html`<${OpenDialog} node=${node} operation=${operation} onClose=${() => setOperation('')} />`}`;
 }

@@ -5,7 +5,8 @@ import { nodes, readings, taskName, tasksOn } from '../../lib/live.js';
 import { href } from '../../lib/router.js';
 import { byUrgency, nodeStatus, taskStatus } from '../../lib/status.js';
 import {
-  Ago, Badge, Button, Card, Dialog, html, Menu, NodeMeters, Notice, PageHeader, PendingNodes, Tabs, useState,
+  Ago, Badge, Button, Card, Dialog, html, Menu, NodeMeters, Notice, PageHeader, PendingNodes, RejectedNodes, Tabs,
+  useState,
 } from '../../ui.js';
 import { downloadDiagnostics, isServing, summary } from './actions.js';
 import { AddNodeHelp } from './add.js';
@@ -70,6 +71,7 @@ export function NodeList({ tab }) {
     <${Tabs} label="Nodes" current=${tab} tabs=${TABS} />
     ${tab === 'os' ? html`<${OsUpdates} />` : html`
       <div class="grid">${all.map((node) => html`<${NodeCard} key=${node.id} node=${node} />`)}</div>
+      <${RejectedNodes} />
       ${all.length === 2 && html`<${Notice} title="Automatic failover needs a third vote">
         If the leader fails, no task is replaced. Add a node, or run <code>bramble witness</code> on another machine.
       <//>`}`}
