@@ -205,12 +205,26 @@ fn two_boards_with_one_host_name() {
     }
     let observer = Observer::join(&segment, 2);
     let nodes = observer.wait_for_machines(2);
-    assert!(nodes.iter().all(|node| node.hostname == "kitchen"), "{nodes:#?}");
-    observer.wait("the name is told to be used twice", || {
-        boards.iter().any(|board| {
-            board.console().problems().iter().any(|problem| problem.contains("kitchen"))
-        })
-    });
+    let mut names: Vec<_> = nodes.iter().map(|node| node.hostname.as_str()).collect();
+    names.sort_unstable();
+    assert_eq!(names, ["kitchen", "kitchen-2"]);
+}
+
+#[test]
+fn a_reset_file_is_checked_and_acts_once() {
+    const RESET: &str = "this node has left its cluster";
+    let segment = Segment::new();
+    let mut board = Machine::new(&segment, 1);
+    board.boot().wait_for(LEADS, BOOT);
+    for (word, outcome) in [(b"reset", "it is the only manager"), (b"force", RESET)] {
+        board.cut_power();
+        board.card().write_file(crate::card::SETTINGS, "reset.txt", word);
+        board.boot().wait_for(outcome, BOOT * 2);
+    }
+    board.cut_power();
+    let console = board.boot();
+    drop(works(&segment, &board));
+    assert!(!console.says("resetting this node"), "{}", console.tail());
 }
 
 #[test]

@@ -1,5 +1,6 @@
 """The overview, the navigation and the size of the first load."""
 
+import re
 from urllib.parse import quote
 
 from harness import MARKUP, Dashboard, expect
@@ -48,6 +49,8 @@ def first_run(ui: Dashboard) -> None:
     expect(page.get_by_text("Deploy your first application")).to_be_visible()
     expect(page.get_by_text("wants to join")).to_have_count(2)
     ui.check("wants-to-join")
+    request = page.get_by_role("group", name="Request from").first
+    expect(request).to_contain_text(re.compile(r"(\w\w:){5}\w\w"))
     for name in ["board2", "board3"]:
         page.get_by_role("button", name=f"Approve {name}").click()
     expect(page.locator(".overview-nodes li", has_text="Manager")).to_have_count(2)
