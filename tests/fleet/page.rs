@@ -1,6 +1,6 @@
 //! Dashboard access without a Linux client, and resistance to connection exhaustion.
 
-use std::{io::Write, os::unix::net::UnixStream, process::Output};
+use std::{fs, io::Write, os::unix::net::UnixStream, process::Output};
 
 use crate::lab::{Lab, both};
 
@@ -53,6 +53,50 @@ fn the_dashboard_issues_client_credentials_for_the_admin_password() {
     });
 }
 
+/// Imager's script for a hash.
+fn script(hash: &str) -> String {
+    format!(
+        "#!/bin/sh\n   /usr/lib/userconf-pi/userconf 'pi' '{hash}'\nelse\n   \
+         echo \"$FIRSTUSER:{hash}\" | chpasswd -e\nfi\n"
+    )
+}
+
+fn shows(lab: &Lab, node: u8, text: &str) {
+    lab.wait(text, || both(&ask(lab, node, "/", &[])).contains(text));
+}
+
+#[test]
+fn imagers_password_outlives_the_founder_and_then_leaves_every_card() {
+    // "open sesame" on the founder's card, and "pä" on the others.
+    const FIRST: &str = "$y$jB5$F5Jx5fExrKuPp53xLKQ..1$T9roTrB7DrVb/zDuQbwEMfMEEHaMZb4tU.m.QaqziG.";
+    const OTHER: &str = "$6$abc$Z78T.pYA9hQKEAtPOcSgvpvIBZM2/zYjrA5F.vlQ1CmN9gBhuVwiyQgn79CU/a436aTJ\
+                         5IC8SWrwWUrmWDRAs.";
+    let (lab, cards) = (Lab::by_hand(3), [(1, FIRST), (2, OTHER), (3, OTHER)]);
+    let file = |node: u8| lab.folder().join(format!("{node}/firstrun.sh"));
+    for (node, hash) in cards {
+        fs::write(file(node), script(hash)).unwrap();
+        let key = format!("\n[cluster]\nkey = \"{}\"\n", "ab".repeat(32));
+        lab.configure(node, |text| text.replace("[cluster]", "") + &key);
+        shows(&lab, node, "entered in Raspberry Pi Imager");
+    }
+    lab.wait_until_whole();
+    lab.wait("all three vote", || lab.docker(3, &["node", "ls"]).matches("Reachable").count() == 2);
+    lab.kill(1);
+    lab.wait("another node leads", || lab.leader(3).is_some_and(|leader| leader != 1));
+    let sign_in = |form| status(&ask(&lab, 3, "/sign-in", &["--data", form]));
+    assert_eq!(sign_in("password=open barley&again=open barley"), "409");
+    assert_eq!(sign_in("password=pä"), "403");
+    assert_eq!(fs::read_to_string(file(1)).unwrap(), script(FIRST));
+    assert_eq!(sign_in("password=open sesame"), "200");
+    lab.start(1);
+    for (node, hash) in cards {
+        let erased = script(&"*".repeat(hash.len()));
+        lab.wait("the hash is erased", || fs::read_to_string(file(node)).unwrap() == erased);
+    }
+    assert_eq!(lab.get(1, "/bramble/owner").unwrap()["is_imported"], false);
+    assert_eq!(sign_in("password=open sesame"), "200");
+}
+
 #[test]
 fn open_connections_do_not_block_clients() {
     let lab = Lab::up(2);
@@ -69,4 +113,62 @@ fn open_connections_do_not_block_clients() {
         .collect();
     let nodes = lab.docker(1, &["node", "ls", "--format", "{{.Status}}"]);
     assert_eq!(nodes.lines().collect::<Vec<_>>(), ["Ready", "Ready"]);
+}
+
+mod extended {
+    use super::{Lab, ask, fs, script, shows, status};
+
+    #[test]
+    fn after_a_split_start_the_cluster_with_the_administrator_lists_the_other() {
+        let lab = Lab::by_hand(2);
+        for node in 1..=2 {
+            lab.cut(node);
+            lab.have_ask(node);
+            lab.wait("it bootstraps alone", || lab.leader(node) == Some(node));
+        }
+        shows(&lab, 2, "Welcome to Bramble");
+        let claim = ["--data", "password=open sesame&again=open sesame"];
+        assert_eq!(status(&ask(&lab, 2, "/password", &claim)), "303");
+        (1..=2).for_each(|node| lab.heal(node));
+        lab.wait("the older cluster asks", || {
+            lab.get(2, "/bramble/applicants").is_some_and(|it| it.to_string().contains("board1"))
+        });
+    }
+
+    #[test]
+    fn a_reset_node_drops_the_clusters_key_and_offers_no_visitor_its_data() {
+        let lab = Lab::by_hand(2);
+        lab.have_ask(1);
+        shows(&lab, 1, "Welcome to Bramble");
+        let certificate = || ask(&lab, 1, "/", &["-o", "/dev/null", "-w", "%{certs}"]).stdout;
+        let before = certificate();
+        lab.docker(1, &["volume", "create", "photos"]);
+        lab.bramble(&["node", "reset", "--force", "--yes", "board1"]);
+        shows(&lab, 1, "can set one only during");
+        assert_ne!(certificate(), before);
+    }
+
+    #[test]
+    fn a_power_cycle_reopens_only_an_empty_cluster() {
+        let lab = Lab::up(2);
+        let power_cycle = || {
+            (1..=2).for_each(|node| lab.kill(node));
+            (1..=2).for_each(|node| lab.start(node));
+            lab.wait_until_whole();
+        };
+        fs::write(lab.folder().join("1/firstrun.sh"), script("$2b$10$abcdef")).unwrap();
+        power_cycle();
+        shows(&lab, 1, "Welcome to Bramble");
+        lab.wait("the hash is reported", || {
+            lab.docker(1, &["node", "inspect", "board1"]).contains("(bcrypt)")
+        });
+        lab.docker(
+            1,
+            &["secret", "create", "content", concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")],
+        );
+        power_cycle();
+        shows(&lab, 1, "can set one only during");
+        let claim = ["--data", "password=open sesame&again=open sesame"];
+        assert_eq!(status(&ask(&lab, 1, "/password", &claim)), "409");
+    }
 }

@@ -25,6 +25,7 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/owner", get(status))
         .change("/bramble/owner/password", post(choose).put(set))
         .change("/bramble/owner/password/change", post(change))
+        .change("/bramble/owner/password/import", post(import))
         .change("/bramble/owner/check", post(check))
         .change("/bramble/owner/access", post(issue))
 }
@@ -46,6 +47,13 @@ async fn set(
     JsonBody(text): JsonBody<String>,
 ) -> Result<Json<String>, ApiError> {
     Ok(Json(admin::set_on_leader(&control, text).await?))
+}
+
+async fn import(
+    State(control): State<Arc<Control>>,
+    JsonBody(hash): JsonBody<String>,
+) -> Result<(), ApiError> {
+    Ok(admin::import_on_leader(&control, &hash).await?)
 }
 
 async fn change(

@@ -6,11 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ClusterState, Timestamp};
 
-/// How long after bootstrap a visitor may set the first admin password.
+/// The port of the dashboard and its sessions. No workload may publish it.
+pub const DASHBOARD_PORT: u16 = 7_443;
+
+/// How long after bootstrap or a boot a visitor may set the first admin password.
 pub const FIRST_VISIT: Duration = Duration::from_secs(3_600);
 
 /// A password hash: PBKDF2 with HMAC-SHA-256.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PasswordHash {
     /// The iteration count, which slows brute-force attacks.
     pub rounds: u32,
@@ -18,6 +21,9 @@ pub struct PasswordHash {
     pub salt: [u8; 16],
     /// The result.
     pub hash: [u8; 32],
+    /// A hash from Raspberry Pi Imager in the format of crypt(3). If set, it applies in place of
+    /// the other fields, until the first sign-in replaces it.
+    pub crypt: Option<String>,
 }
 
 impl fmt::Debug for PasswordHash {
@@ -32,10 +38,48 @@ impl ClusterState {
         self.owner_password.as_ref()
     }
 
-    /// Whether a visitor may set the admin password: none is set and the cluster is new.
+    /// Whether a password is set, other than one from Imager that has never been used.
+    pub fn has_administrator(&self) -> bool {
+        self.owner_password.as_ref().is_some_and(|password| password.crypt.is_none())
+    }
+
+    /// Whether the cluster holds anything of a user's. Images stand for standalone containers,
+    /// which the state does not list.
+    pub fn has_content(&self) -> bool {
+        self.is_used()
+            || !self.stacks.is_empty()
+            || !self.images.is_empty()
+            || !self.disks.is_empty()
+            || !self.registry_logins.is_empty()
+            || !self.documents().is_empty()
+            || !self.accesses().is_empty()
+            || !self.volumes.all().is_empty()
+    }
+
+    /// Whether no password is set and the cluster is new by its own clock.
     pub fn is_first_visit(&self, now: Timestamp) -> bool {
         let founded_at = self.cluster().map(|cluster| cluster.created_at);
         self.owner_password.is_none()
             && founded_at.is_some_and(|founded_at| now.since(founded_at) < FIRST_VISIT)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Command,
+        sample::{apply, founded},
+    };
+
+    #[test]
+    fn a_swap_never_overwrites_a_password_that_its_proposer_did_not_see() {
+        let hash = |rounds| Box::new(PasswordHash { rounds, ..PasswordHash::default() });
+        let swaps = [(None, 1), (None, 2), (Some(1), 3), (Some(1), 4)]
+            .map(|(old, new)| Command::SwapOwnerPassword(old.map(hash), hash(new)));
+        let mut state = founded();
+        let outcomes = apply(&mut state, 9_000_000, swaps.into());
+        assert_eq!(Vec::from_iter(outcomes.iter().map(Result::is_ok)), [true, false, true, false]);
+        assert_eq!(state.owner_password(), Some(&*hash(3)));
     }
 }

@@ -212,7 +212,7 @@ pub(crate) fn founded() -> ClusterState {
 }
 
 fn owner_password() -> PasswordHash {
-    PasswordHash { rounds: 600_000, salt: [7; 16], hash: [8; 32] }
+    PasswordHash { rounds: 600_000, salt: [7; 16], hash: [8; 32], crypt: None }
 }
 
 /// A service specification in which every field is set to something.

@@ -11,6 +11,7 @@
 
 mod boot;
 mod imager;
+pub mod imager_password;
 mod images;
 mod lenient;
 mod network;
@@ -41,6 +42,8 @@ pub use text::{SyntaxError, parse_file};
 pub const TEMPLATE: &str = include_str!("bramble.toml");
 /// Docker's own port for its API over TLS.
 pub const API_PORT: u16 = 2376;
+/// Where a node reaches the built-in broker.
+pub const BUILTIN_BROKER_URL: &str = "mqtt://127.0.0.1:1883";
 /// The warning for an SD card without a cluster key or join token.
 pub const NO_CLUSTER: &str = "[cluster] key: no key or token is set, so the node waits for approval on the dashboard; set \
      a key with `bramble card DEVICE --key`";
@@ -61,7 +64,7 @@ pub struct Config {
     pub api: ApiConfig,
     /// Registry access.
     pub images: ImagesConfig,
-    /// MQTT telemetry; disabled if absent.
+    /// MQTT telemetry; the cluster's settings apply if it is absent.
     pub mqtt: Option<MqttConfig>,
     /// Time servers.
     pub time: TimeConfig,
@@ -88,6 +91,11 @@ pub struct BoardConfig {
     /// Additions to the kernel command line of an appliance.
     #[serde(deserialize_with = "boot::kernel_arguments")]
     pub kernel_arguments: Vec<String>,
+    /// `KEY=VALUE` options for the boot firmware of an appliance.
+    #[serde(deserialize_with = "boot::config_txt")]
+    pub config_txt: Vec<String>,
+    /// Whether a Raspberry Pi appliance loads its display driver.
+    pub graphics: Option<bool>,
 }
 
 /// `[cluster]`
@@ -174,7 +182,7 @@ impl MqttConfig {
             self.broker = None;
             Some("[mqtt] broker: conflicts with `url`; remove one of the two")
         } else if is_word(&self.username) && is_word(&self.password) {
-            "mqtt://127.0.0.1:1883".clone_into(&mut self.url);
+            BUILTIN_BROKER_URL.clone_into(&mut self.url);
             None
         } else {
             *self = Self::default();

@@ -4,11 +4,17 @@
 //! works from any node, and its `_on_leader` half serves the route that it is forwarded to.
 
 use bramble_api_types::access::{Bundle, NewAccess};
-use bramble_cluster::Command;
+use bramble_cluster::{Command, Feature, PasswordHash};
+use bramble_planner::claim::{self, ClaimWindow};
 use hyper::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 
-use crate::{Control, ControlError, credentials, leader, password::hash, peer::Call, sessions};
+use crate::{
+    Control, ControlError, credentials, leader,
+    password::{crypt, hash},
+    peer::Call,
+    sessions,
+};
 
 /// The default validity of credentials that are issued for the password, in days.
 const VALIDITY_DAYS: u32 = 365;
@@ -20,6 +26,9 @@ pub struct PasswordStatus {
     pub has_password: bool,
     /// Whether a visitor may still choose one.
     pub is_first_visit: bool,
+    /// Whether the password is from Raspberry Pi Imager and has not been used yet.
+    #[serde(default)]
+    pub is_imported: bool,
 }
 
 /// A login attempt.
@@ -66,8 +75,27 @@ pub async fn status(control: &Control) -> Result<PasswordStatus, ControlError> {
 pub fn status_on_leader(control: &Control) -> Result<PasswordStatus, ControlError> {
     let state = control.cluster.state();
     state.cluster().ok_or(ControlError::Discovering)?;
-    let is_first_visit = state.is_first_visit((control.cluster.now)());
-    Ok(PasswordStatus { has_password: state.owner_password().is_some(), is_first_visit })
+    let (has_password, window) =
+        (state.owner_password().is_some(), *control.passwords.window.borrow());
+    if !has_password && window == ClaimWindow::Pending {
+        let message = "the admin password is being set up, which may need every node to be updated";
+        let message = if state.supports(Feature::FirstPassword) {
+            "the cluster is starting"
+        } else {
+            message
+        };
+        return Err(ControlError::Unavailable(message.to_owned()));
+    }
+    Ok(PasswordStatus {
+        has_password,
+        is_first_visit: claim::is_open(
+            &state,
+            control.cluster.node,
+            window,
+            (control.cluster.now)(),
+        ),
+        is_imported: has_password && !state.has_administrator(),
+    })
 }
 
 /// Sets the password that the first visitor chose.
@@ -78,14 +106,42 @@ pub async fn choose_password(control: &Control, attempt: Attempt) -> Result<(), 
 
 pub async fn choose_on_leader(control: &Control, attempt: Attempt) -> Result<(), ControlError> {
     hash::check(&attempt.password)?;
-    if !control.cluster.state().is_first_visit((control.cluster.now)()) {
-        let message = "the password can no longer be set on this page";
-        return Err(ControlError::Conflict(message.to_owned()));
-    }
+    require_claimable(control)?;
     let password = control.passwords.hash(attempt.password).await?;
-    // The log decides between concurrent visitors.
-    control.cluster.change(Command::SetOwnerPassword { password, is_visitors: true }).await?;
+    require_claimable(control)?;
+    // The log decides between concurrent visitors. Earlier releases know only the first command.
+    let command = if control.cluster.state().is_first_visit((control.cluster.now)()) {
+        Command::SetOwnerPassword { password, is_visitors: true }
+    } else {
+        Command::SwapOwnerPassword(None, Box::new(password))
+    };
+    control.cluster.change(command).await?;
     tracing::warn!(client = %attempt.client, "the admin password was set from the dashboard");
+    Ok(())
+}
+
+fn require_claimable(control: &Control) -> Result<(), ControlError> {
+    if status_on_leader(control)?.is_first_visit {
+        return Ok(());
+    }
+    Err(ControlError::Conflict("the password can no longer be set on this page".to_owned()))
+}
+
+/// Makes a hash from Raspberry Pi Imager the password, unless the cluster has one.
+pub async fn import_password(control: &Control, hash: &str) -> Result<(), ControlError> {
+    let call = Call::post("/bramble/owner/password/import", &hash);
+    leader::run_unlocked(control, call, import_on_leader(control, hash)).await
+}
+
+pub async fn import_on_leader(control: &Control, hash: &str) -> Result<(), ControlError> {
+    crypt::check(hash).map_err(|error| ControlError::BadRequest(error.to_string()))?;
+    let state = control.cluster.state();
+    if state.owner_password().is_none() {
+        state.require(Feature::FirstPassword)?;
+        let password = PasswordHash { crypt: Some(hash.to_owned()), ..PasswordHash::default() };
+        control.cluster.change(Command::SwapOwnerPassword(None, Box::new(password))).await?;
+        tracing::info!("the admin password was set from Raspberry Pi Imager");
+    }
     Ok(())
 }
 
@@ -106,6 +162,7 @@ pub async fn set_on_leader(control: &Control, text: String) -> Result<String, Co
         (None, _) => {
             hash::check(&text)?;
             if let Some(known) = known
+                && known.crypt.is_none()
                 && control.passwords.is_correct(known, text.clone()).await?
             {
                 return Ok(hash::to_text(known));
@@ -172,11 +229,31 @@ pub async fn check_on_leader(control: &Control, attempt: &Attempt) -> Result<(),
         .owner_password()
         .ok_or_else(|| ControlError::Conflict("no admin password is set yet".to_owned()))?;
     control.passwords.verify(expected, attempt.password.clone(), &attempt.client).await?;
-    // Hashing is slow, and the previous password must not open a session after a change.
-    if control.cluster.state().owner_password() != Some(expected) {
-        return Err(ControlError::Conflict("the admin password was just changed".to_owned()));
+    if expected.crypt.is_some() {
+        let own = Box::new(control.passwords.hash(attempt.password.clone()).await?);
+        let swap = Command::SwapOwnerPassword(Some(Box::new(expected.clone())), own.clone());
+        // A rejection means that another sign-in or a change came first.
+        (control.cluster.propose)(vec![swap]).await?;
+        return require_current(control, &own, attempt).await;
     }
-    Ok(())
+    require_current(control, expected, attempt).await
+}
+
+/// Hashing is slow, and the previous password must not open a session after a change.
+async fn require_current(
+    control: &Control,
+    verified: &PasswordHash,
+    attempt: &Attempt,
+) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    if let Some(current) = state.owner_password()
+        && (current == verified
+            || control.passwords.is_correct(current, attempt.password.clone()).await?)
+        && control.cluster.state().owner_password() == Some(current)
+    {
+        return Ok(());
+    }
+    Err(ControlError::Conflict("the admin password was just changed".to_owned()))
 }
 
 /// Issues client credentials if the password is correct.

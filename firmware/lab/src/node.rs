@@ -205,7 +205,10 @@ impl Node {
         for entry in fs::read_dir(self.directory())? {
             let entry = entry?;
             let name = entry.file_name();
-            if ["data", "bramble.toml", "log", UNPLUGGED].iter().any(|kept| name == *kept) {
+            if ["data", "bramble.toml", "firstrun.sh", "log", UNPLUGGED]
+                .iter()
+                .any(|kept| name == *kept)
+            {
                 continue;
             }
             if entry.file_type()?.is_dir() {

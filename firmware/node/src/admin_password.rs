@@ -1,4 +1,8 @@
-//! The admin password in `bramble.toml`: it is stored in the cluster, then replaced with its hash.
+//! The sources of the first admin password, in order of precedence: `bramble.toml`, Raspberry Pi
+//! Imager and a visitor. The cluster stores the password, and then it leaves the SD card.
+
+mod claim_window;
+mod imager;
 
 use std::{
     convert::Infallible,
@@ -14,6 +18,7 @@ use bramble_cluster::chain;
 use bramble_config::{OwnerPassword, with_owner_password};
 use bramble_control::{Control, admin::set_password};
 use bramble_host::{Places, disk, fat32::Volume, update};
+use bramble_peering::Peering;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
@@ -28,17 +33,60 @@ const NOT_FOUND: &str = "cannot locate the password in the file";
 /// Errors here only become the text of a health warning.
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
-/// Stores the password once there is a cluster, then replaces it in the configuration `file`. On an
-/// appliance that is a copy in memory, and the original is on the first partition of `disk`.
+/// Where a node finds a password.
+#[derive(Debug)]
+pub struct Sources {
+    /// `[owner] password`.
+    pub password: Option<OwnerPassword>,
+    /// The configuration file. On an appliance it is a copy in memory.
+    pub file: Option<PathBuf>,
+    /// The directory with Imager's script; `None` on a Linux host.
+    pub card: Option<PathBuf>,
+    /// An appliance's boot disk, whose first partition has the originals of both files.
+    pub disk: Option<PathBuf>,
+    /// A directory that a reboot empties.
+    pub run_dir: PathBuf,
+    /// The data directory.
+    pub data_dir: PathBuf,
+    /// Whether the node was a member when the daemon started.
+    pub was_member: bool,
+}
+
+/// Sets this node's password once there is a cluster. Without one, it lets a visitor choose.
 pub async fn run(
     control: Arc<Control>,
-    password: OwnerPassword,
-    file: Option<PathBuf>,
-    disk: Option<PathBuf>,
+    peering: Peering,
+    sources: Sources,
     warnings: HealthWarnings,
 ) -> Infallible {
+    let script = imager::Script::read(&sources);
+    let hash = script.as_ref().and_then(|script| script.usable_hash(&warnings));
+    let set = async {
+        match (&sources.password, hash) {
+            (Some(password), _) => store(&control, password, &sources, &warnings).await,
+            (None, Some(hash)) => imager::import(&control, &hash).await,
+            (None, None) => claim_window::run(&control, &peering, &sources).await,
+        }
+    };
+    let erase = async {
+        if let Some(script) = script {
+            script.erase_when_replaced(&control, &warnings).await;
+        }
+    };
+    tokio::join!(set, erase);
+    std::future::pending().await
+}
+
+/// Stores the password from `bramble.toml`, then replaces it there with its hash.
+async fn store(
+    control: &Control,
+    password: &OwnerPassword,
+    sources: &Sources,
+    warnings: &HealthWarnings,
+) {
+    let (file, disk) = (sources.file.clone(), sources.disk.clone());
     let hash = loop {
-        match set_password(&control, password.text()).await {
+        match set_password(control, password.text()).await {
             Ok(hash) => break hash,
             Err(error) => debug!(%error, "the admin password is not yet stored in the cluster"),
         }
@@ -61,7 +109,6 @@ pub async fn run(
             ),
         }
     }
-    std::future::pending().await
 }
 
 /// Replaces the file atomically. It holds other secrets, so the temporary file is private.
@@ -76,11 +123,16 @@ fn write_to_file(path: &Path, hash: &str) -> Result<()> {
 /// Overwrites the file in place, bypassing the read-only mount. Nothing else on the partition
 /// changes, and it has no other writer.
 fn write_to_disk(device: &Path, hash: &str) -> Result<()> {
+    let (mut medium, start, length) = first_partition(device)?;
+    replace_on(&mut medium, start, length, hash)
+}
+
+/// The opened disk, with the partition's offset and length in bytes.
+fn first_partition(device: &Path) -> Result<(update::Disk, u64, u64)> {
     let name = device.file_name().and_then(|name| name.to_str()).ok_or("the device has no name")?;
     let card = disk::Disk::named(&Places::default(), name);
     let extent = card.extent(1).ok_or("the first partition was not found")?;
-    let mut medium = update::Disk::open(device)?;
-    replace_on(&mut medium, extent.start * SECTOR, extent.length * SECTOR, hash)
+    Ok((update::Disk::open(device)?, extent.start * SECTOR, extent.length * SECTOR))
 }
 
 fn replace_on(medium: &mut dyn update::Medium, start: u64, length: u64, hash: &str) -> Result<()> {

@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_cluster::{ClusterId, NodeId, chain};
+use bramble_cluster::{ClusterId, ClusterState, NodeId, chain};
 use bramble_config::ClusterConfig;
 use bramble_manager::Manager;
 use bramble_peering::{
@@ -20,7 +20,7 @@ use bramble_peering::{
 };
 use bramble_planner::founding::{self, ClusterFacts, ClusterStatus, FoundingStep, Neighbour};
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, watch},
     time::{sleep, timeout},
 };
 use tracing::{info, warn};
@@ -68,6 +68,8 @@ pub struct Discovery {
     requests: mpsc::Receiver<Request>,
     histories: BTreeMap<NodeId, History>,
     rivals: Vec<ClusterId>,
+    /// Whether this node is asking to merge into another cluster.
+    is_merging: watch::Sender<bool>,
 }
 
 /// What a node without a cluster does automatically.
@@ -135,7 +137,27 @@ impl Discovery {
             info!("this node left its cluster: run `docker swarm init` or `docker swarm join`");
         }
         let (histories, rivals) = (BTreeMap::new(), Vec::new());
-        Self { peering, manager, data_dir, intent, requests, histories, rivals }
+        Self {
+            peering,
+            manager,
+            data_dir,
+            intent,
+            requests,
+            histories,
+            rivals,
+            is_merging: watch::Sender::new(false),
+        }
+    }
+
+    /// Passes this node's role to peering, which announces it. It fails if the manager stops.
+    pub fn announce(&self) -> impl Future<Output = Result<Infallible, Stopped>> + use<> {
+        let is_keyless = matches!(self.intent, Intent::RequestApproval);
+        announce(
+            self.peering.clone(),
+            self.manager.clone(),
+            is_keyless,
+            self.is_merging.subscribe(),
+        )
     }
 
     /// Discovers a cluster, and afterwards watches for one that an unused cluster should merge into.
@@ -154,6 +176,7 @@ impl Discovery {
         let mut leaderless_since = Some(began);
         loop {
             if self.is_settled() {
+                self.set_merging(false);
                 tokio::select! {
                     Ok(()) = leadership.changed() => {}
                     Some(request) = self.requests.recv() => self.serve(request).await,
@@ -169,6 +192,7 @@ impl Discovery {
             let considered = self.consider(&found, began);
             let me = self.peering.node_id();
             let step = founding::decide(me, &status, began.elapsed(), &considered);
+            self.set_merging(matches!(step, FoundingStep::Dissolve { .. }));
             let pause = self.carry_out(step, &found, began).await?;
             tokio::select! {
                 Ok(()) = neighbours.changed() => {}
@@ -177,6 +201,10 @@ impl Discovery {
                 Some(request) = self.requests.recv() => self.serve(request).await,
             }
         }
+    }
+
+    fn set_merging(&self, is_merging: bool) {
+        self.is_merging.send_if_modified(|was| std::mem::replace(was, is_merging) != is_merging);
     }
 
     fn is_member(&self) -> bool {
@@ -190,8 +218,7 @@ impl Discovery {
             Intent::Wait => !self.is_member(),
             Intent::RequestApproval => {
                 let state = self.manager.state().borrow().clone();
-                let is_fresh = state.nodes().len() == 1 && state.owner_password().is_none();
-                self.is_member() && (state.is_used() || !is_fresh)
+                self.is_member() && (is_adopted(&state) || state.nodes().is_empty())
             }
             Intent::Discover | Intent::PresentToken(_) => false,
         }
@@ -344,11 +371,18 @@ impl Discovery {
     }
 }
 
-/// Passes this node's role to peering, which announces it.
-///
-/// # Errors
-/// If a component that it depends on stops.
-pub async fn announce(peering: Peering, manager: Manager) -> Result<Infallible, Stopped> {
+/// Whether a cluster without a key never dissolves, so that others must ask to join it.
+fn is_adopted(state: &ClusterState) -> bool {
+    state.is_used() || state.has_administrator() || state.nodes().len() > 1
+}
+
+/// See [`Discovery::announce`].
+pub(crate) async fn announce(
+    peering: Peering,
+    manager: Manager,
+    is_keyless: bool,
+    mut is_merging: watch::Receiver<bool>,
+) -> Result<Infallible, Stopped> {
     let mut state = manager.state();
     let mut leadership = manager.leadership();
     loop {
@@ -356,11 +390,13 @@ pub async fn announce(peering: Peering, manager: Manager) -> Result<Infallible, 
         let leading = leadership.borrow_and_update().clone();
         peering.set_status(MemberStatus {
             is_manager: leading.voters.contains(&peering.node_id()),
-            is_leader: leading.is_leader_here,
-            is_used: known.is_used(),
+            // `bramble.local` must lead to the cluster that lists this node for approval.
+            is_leader: !*is_merging.borrow_and_update() && leading.is_leader_here,
+            is_used: known.is_used() || (is_keyless && is_adopted(&known)),
         });
         peering.set_join_secrets(known.cluster().map(|cluster| cluster.join_secrets.clone()));
         tokio::select! {
+            Ok(()) = is_merging.changed() => {}
             changed = state.changed() => changed.map_err(|_| Stopped("the manager"))?,
             changed = leadership.changed() => changed.map_err(|_| Stopped("the manager"))?,
         }

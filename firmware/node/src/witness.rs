@@ -78,13 +78,16 @@ impl Witness {
             Ok(bramble_agent::keep_witness_session(peering, own, publisher.clone()).await)
         };
         let mut problems = peering.problems();
+        let (_, is_merging) = tokio::sync::watch::channel(false);
         let Err(stopped) = tokio::select! {
             ended = session => return ended,
             _ = problems.wait_for(|it| it.contains(&Problem::Removed)) => {
                 return Err(WitnessError::Removed);
             }
             never = self.follow_address() => match never {},
-            ended = discovery::announce(peering.clone(), manager.clone()) => ended,
+            ended = discovery::announce(peering.clone(), manager.clone(), false, is_merging) => {
+                ended
+            }
             ended = authority::follow_maps(maps.clone(), peering.clone()) => ended,
             ended = members::follow_maps(ready(maps), manager.clone(), peering.clone()) => ended,
         };

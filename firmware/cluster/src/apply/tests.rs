@@ -275,7 +275,7 @@ fn the_clusters_settings_change_by_version_and_within_limits() {
 #[test]
 fn a_visitor_sets_the_admin_password_once_within_the_first_hour() {
     let set = |byte, is_visitors| Command::SetOwnerPassword {
-        password: PasswordHash { rounds: 1, salt: [byte; 16], hash: [byte; 32] },
+        password: PasswordHash { rounds: 1, salt: [byte; 16], hash: [byte; 32], crypt: None },
         is_visitors,
     };
     let hour = u64::try_from(FIRST_VISIT.as_millis()).unwrap();

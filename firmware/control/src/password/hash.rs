@@ -29,35 +29,28 @@ pub(crate) fn check(password: &str) -> Result<(), InvalidField> {
     Ok(())
 }
 
-/// Hashes a password, on a blocking thread.
-pub(crate) async fn hash(password: String) -> Result<PasswordHash, ControlError> {
-    let salt = random()?;
-    let hashed = bramble_threads::spawn_blocking(move || hash_with(&password, salt, ROUNDS)).await;
-    hashed.map_err(|error| ControlError::internal(&error))
+/// Hashes a password. It blocks for about a second.
+pub(super) fn hash(password: &str) -> Result<PasswordHash, ControlError> {
+    Ok(hash_with(password, random()?, ROUNDS))
 }
 
 /// Whether a password matches a hash. It takes as long as hashing.
-pub(crate) async fn is_correct(
-    expected: &PasswordHash,
-    password: String,
-) -> Result<bool, ControlError> {
-    if password.len() > LENGTH_MAX {
-        return Ok(false);
+pub(super) fn is_correct(expected: &PasswordHash, password: &str) -> bool {
+    match expected {
+        _ if password.is_empty() || password.len() > LENGTH_MAX => false,
+        PasswordHash { crypt: Some(hash), .. } => super::crypt::is_correct(hash, password),
+        PasswordHash { rounds, salt, hash, crypt: None } => {
+            let (algorithm, rounds) = (pbkdf2::PBKDF2_HMAC_SHA256, at_least_one(*rounds));
+            pbkdf2::verify(algorithm, rounds, salt, password.as_bytes(), hash).is_ok()
+        }
     }
-    let expected = expected.clone();
-    let verified = bramble_threads::spawn_blocking(move || {
-        let PasswordHash { rounds, salt, hash } = &expected;
-        let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
-        pbkdf2::verify(algorithm, at_least_one(*rounds), salt, password.as_bytes(), hash).is_ok()
-    });
-    verified.await.map_err(|error| ControlError::internal(&error))
 }
 
 fn hash_with(password: &str, salt: [u8; 16], rounds: u32) -> PasswordHash {
     let mut hash = [0; 32];
     let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
     pbkdf2::derive(algorithm, at_least_one(rounds), &salt, password.as_bytes(), &mut hash);
-    PasswordHash { rounds, salt, hash }
+    PasswordHash { rounds, salt, hash, crypt: None }
 }
 
 fn at_least_one(rounds: u32) -> NonZeroU32 {
@@ -66,7 +59,7 @@ fn at_least_one(rounds: u32) -> NonZeroU32 {
 
 /// Formats a hash for `bramble.toml`.
 pub(crate) fn to_text(password: &PasswordHash) -> String {
-    let PasswordHash { rounds, salt, hash } = password;
+    let PasswordHash { rounds, salt, hash, .. } = password;
     format!("{PREFIX}:{rounds}:{}:{}", hex::encode(salt), hex::encode(hash))
 }
 
@@ -74,7 +67,7 @@ pub(crate) fn to_text(password: &PasswordHash) -> String {
 pub(crate) fn from_text(text: &str) -> Option<PasswordHash> {
     let (rounds, rest) = text.strip_prefix(PREFIX)?.strip_prefix(':')?.split_once(':')?;
     let (salt, hash) = rest.split_once(':')?;
-    let mut password = PasswordHash { rounds: rounds.parse().ok()?, salt: [0; 16], hash: [0; 32] };
+    let mut password = PasswordHash { rounds: rounds.parse().ok()?, ..PasswordHash::default() };
     hex::decode_to_slice(salt, &mut password.salt).ok()?;
     hex::decode_to_slice(hash, &mut password.hash).ok()?;
     Some(password)
@@ -101,13 +94,12 @@ mod tests {
         assert!(hex::encode(hash).starts_with("55ac046e56e3089fec1691c22544b605"));
     }
 
-    #[tokio::test]
-    async fn only_the_same_password_is_correct() {
-        let password = hash("open sesame".to_owned()).await.unwrap();
-        assert_ne!(password, hash("open sesame".to_owned()).await.unwrap(), "it has a salt");
-        assert!(is_correct(&password, "open sesame".to_owned()).await.unwrap());
-        assert!(!is_correct(&password, "open sesam".to_owned()).await.unwrap());
-        assert!(!is_correct(&password, String::new()).await.unwrap());
+    #[test]
+    fn only_the_same_password_is_correct() {
+        let password = hash("open sesame").unwrap();
+        assert_ne!(password, hash("open sesame").unwrap(), "it has a salt");
+        assert!(is_correct(&password, "open sesame"));
+        assert!(!is_correct(&password, "open sesam") && !is_correct(&password, ""));
     }
 
     #[test]
