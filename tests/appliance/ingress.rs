@@ -40,7 +40,7 @@ fn a_route_and_the_dashboard_share_the_web_ports_of_an_appliance() {
     computer.wait("the route answers", || computer.browse("http://app.local", &[]).1 == "routed\n");
     let await_dashboard = |is_proxied: bool| {
         computer.wait(&format!("the dashboard answers; proxied: {is_proxied}"), || {
-            let (_, page) = computer.browse("http://bramble.local", &["--location", "--include"]);
+            let (_, page) = computer.browse("https://bramble.local", &["--include"]);
             page.contains(r#"id="sign-in""#) && page.contains("Caddy") == is_proxied
         });
     };

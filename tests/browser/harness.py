@@ -1,8 +1,11 @@
 """Drives the dashboard of a lab's first node in Chromium. `browse` in tests/fleet/dashboard.rs sets the environment."""
 
 import base64
+import hashlib
+import json
 import os
 import shutil
+import ssl
 import subprocess
 import tempfile
 import time
@@ -10,6 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Error, Locator, expect, sync_playwright
 
@@ -26,6 +30,14 @@ VIOLATIONS = """async () => (await axe.run({ preload: false, resultTypes: ['viol
   .map(({ id, nodes: [node] }) => [id, node.html, node.failureSummary])"""
 OVERFLOWING = """[document.documentElement, ...document.querySelectorAll('dialog[open]')]
   .filter((it) => it.scrollWidth > it.clientWidth).map((it) => `${it.tagName} is ${it.scrollWidth} px wide`)"""
+FETCH = """async ([method, path, data, token, timeout]) => {
+  const authorization = `Bearer ${token ?? localStorage.getItem('bramble-token')}`;
+  const isBinary = Array.isArray(data);
+  const headers = { authorization, 'content-type': isBinary ? 'application/octet-stream' : 'application/json' };
+  const body = isBinary ? new Uint8Array(data) : data;
+  const response = await fetch(`/api${path}`, { method, headers, body, signal: AbortSignal.timeout(timeout) });
+  return [response.status, await response.text()];
+}"""
 NEXT_FRAME = "new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))"
 
 
@@ -47,9 +59,17 @@ class Dashboard:
         if message.type == "error" and not message.text.startswith("Failed to load resource"):
             self.errors.append(message.text)
 
+    def accept_warning(self, url: str) -> None:
+        """Opens an address and proceeds past Chromium's certificate warning, which must appear."""
+        with suppress(Error):
+            self.page.goto(url)
+        self.page.locator("#details-button").click()
+        self.page.locator("#proceed-link").click()
+
     def sign_in(self) -> None:
         """Also sets the password, on the first visit."""
         self.page.goto(self.address, wait_until="networkidle")
+        expect(self.page.locator(".ready :is(#sign-in, #first-visit)")).to_be_visible()
         fields = self.page.locator("input[type=password]:visible")
         for field in fields.all():
             field.fill(self.password)
@@ -61,12 +81,16 @@ class Dashboard:
         self.page.evaluate(NEXT_FRAME)
         expect(self.page.locator("#dashboard h1")).to_be_visible()
 
+    def request(self, method: str, path: str, body: Any = None, token: str | None = None) -> tuple[int, str]:
+        """Calls the API from the page, so that the browser verifies the certificate."""
+        data = None if body is None else list(body) if isinstance(body, bytes) else json.dumps(body)
+        status, response = self.page.evaluate(FETCH, [method, path, data, token, TIMEOUT_SECONDS * 1000])
+        return status, response
+
     def api(self, method: str, path: str, body: Any = None) -> Any:
-        token = self.page.evaluate("localStorage.getItem('bramble-token')")
-        headers = {"authorization": f"Bearer {token}", "origin": self.address}
-        response = self.context.request.fetch(f"{self.address}/api{path}", method=method, headers=headers, data=body)
-        assert response.ok, f"{method} {path}: {response.status} {response.text()}"
-        return response.json() if response.body().strip() else None
+        status, text = self.request(method, path, body)
+        assert 200 <= status < 300, f"{method} {path}: {status} {text}"
+        return json.loads(text) if text.strip() else None
 
     def wait(self, what: str, condition: Callable[[], Any]) -> None:
         deadline = time.monotonic() + TIMEOUT_SECONDS
@@ -160,8 +184,27 @@ class Dashboard:
             yield other
 
 
+def certificate(url: str) -> bytes:
+    """The certificate that an address serves, once it accepts connections."""
+    parts, deadline = urlsplit(url), time.monotonic() + TIMEOUT_SECONDS
+    while True:
+        try:
+            return ssl.PEM_cert_to_DER_cert(ssl.get_server_certificate((parts.hostname, parts.port or 443), timeout=10))
+        except OSError as error:
+            if time.monotonic() > deadline:
+                raise
+            print(f"waiting for {url}: {error}", flush=True)
+            time.sleep(1)
+
+
+def _key_digest(der: bytes) -> str:
+    pem = subprocess.check_output(["openssl", "x509", "-inform", "DER", "-pubkey", "-noout"], input=der)
+    key = base64.b64decode(b"".join(pem.splitlines()[1:-1]))
+    return base64.b64encode(hashlib.sha256(key).digest()).decode()
+
+
 def _new_context(browser: Browser, **options: Any) -> BrowserContext:
-    defaults = {"ignore_https_errors": True, "viewport": DESKTOP, "reduced_motion": "reduce", "locale": "en-GB"}
+    defaults = {"viewport": DESKTOP, "reduced_motion": "reduce", "locale": "en-GB"}
     context = browser.new_context(**(defaults | options))
     context.set_default_timeout(TIMEOUT_SECONDS * 1000)
     return context
@@ -172,13 +215,14 @@ def _watched(context: BrowserContext) -> Iterator[Dashboard]:
     """A tab that must end without script errors. A failure reports what the tab showed."""
     ui = Dashboard(context)
     failed: list[str] = []
-    ui.page.on("requestfailed", lambda request: failed.append(f"{request.url}: {request.failure}"))
+    ui.page.on("requestfailed", lambda it: failed.append(f"{time.strftime('%T')} {it.url}: {it.failure}"))
     try:
         yield ui
         assert not ui.errors, ui.errors
     except Exception as error:
         if not hasattr(error, "__notes__"):
-            error.add_note(f"last failed requests: {failed[-10:]}")
+            # The page aborts requests whenever it navigates.
+            error.add_note("\n".join(["failed requests:", *[it for it in failed if "ERR_ABORTED" not in it][-40:]]))
             with suppress(Error):
                 error.add_note(f"{ui.page.url} {ui.errors}\n{' '.join(ui.page.inner_text('body').split())[:2000]}")
                 ui.screenshot("failure")
@@ -188,11 +232,17 @@ def _watched(context: BrowserContext) -> Iterator[Dashboard]:
 
 
 @contextmanager
-def launch(arguments: Sequence[str] = ()) -> Iterator[Dashboard]:
-    """Starts Chromium, with further command-line arguments, and opens a blank tab."""
+def launch(arguments: Sequence[str] = (), trust: bool | str = True) -> Iterator[Dashboard]:
+    """Starts Chromium, with further command-line arguments, and opens a blank tab.
+
+    It trusts only the certificate that `Dashboard.address`, or the URL `trust`, serves now.
+    """
     PICTURES.mkdir(parents=True, exist_ok=True)
     expect.set_options(timeout=TIMEOUT_SECONDS * 1000)
     flags = ["--disable-gpu", "--disable-background-networking", "--disable-component-update", *arguments]
+    if trust:
+        digest = _key_digest(certificate(Dashboard.address if trust is True else trust))
+        flags.append(f"--ignore-certificate-errors-spki-list={digest}")
     with (
         sync_playwright() as playwright,
         playwright.chromium.launch(executable_path=shutil.which("chromium"), args=flags) as browser,

@@ -127,6 +127,7 @@ def fail_to_load(ui: Dashboard) -> None:
     expect(summary(ui)).to_have_text("Data risk unknown")
     expect(ui.page.locator(".application")).to_contain_text("Data risk unknown")
     ui.check("protection-unknown")
+    ui.page.unroute(STATUS)
 
 
 def replicate_and_fail_over(ui: Dashboard) -> None:

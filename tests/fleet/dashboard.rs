@@ -1,6 +1,6 @@
 //! The dashboard in Chromium. The checks are in `tests/browser`.
 
-use std::{env, process::Command};
+use std::{env, fs, process::Command};
 
 use bramble_tests::figures;
 
@@ -15,11 +15,15 @@ const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/browser");
 /// returns its standard output.
 pub(crate) fn browse(lab: &Lab, script: &str, variables: &[(&str, &str)]) -> String {
     let packages = env::var_os("BRAMBLE_SDKS").expect("BRAMBLE_SDKS: use `tests/run fleet`");
+    lab.wait("node 1 has the cluster's certificate", || {
+        let stored = fs::read_to_string(lab.folder().join("1/data/page"));
+        stored.is_ok_and(|stored| stored.contains(r#""authority":""#))
+    });
     let mut python = Command::new(format!("{SCRIPTS}/on-lan"));
     python.arg(lab.folder()).args(["python3", "-B", &format!("{SCRIPTS}/{script}")]);
     python.env("PYTHONPATH", packages).env("LAB", lab.folder()).env("BRAMBLE_BINARY", binary());
     let output = python.envs(variables.iter().copied()).output().expect("the script starts");
-    assert!(output.status.success(), "{}", both(&output));
+    assert!(output.status.success(), "{}\n{}", both(&output), lab.story());
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
@@ -39,7 +43,19 @@ fn a_user_approves_nodes_deploys_inspects_and_sees_a_node_fail_on_the_dashboard(
 
 mod extended {
     use super::{Lab, browse, load_busybox};
-    use crate::offsite::site::Site;
+    use crate::{
+        ingress::fixture::{FLOATING, Home},
+        offsite::site::Site,
+    };
+
+    #[test]
+    fn an_open_page_survives_the_loss_of_the_floating_ips_holder() {
+        let home = Home::new(3);
+        let (lab, holder) = (&home.project.lab, home.floating_ip_holder().to_string());
+        let address = format!("10.67.0.{FLOATING}");
+        browse(lab, "failover.py", &[("FLOATING_IP", &address), ("HOLDER", &holder)]);
+        assert!(lab.docker(1, &["config", "ls"]).contains("after-failover"));
+    }
 
     #[test]
     fn a_replaced_node_leaves_its_service_waiting_for_the_data() {

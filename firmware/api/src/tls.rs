@@ -14,6 +14,7 @@ use axum::{
     http::{StatusCode, header, uri::Authority},
     response::{IntoResponse, Response},
 };
+use bramble_cluster::DASHBOARD_PORT;
 use futures_util::FutureExt;
 use rustls::ServerConfig;
 use tokio::{
@@ -79,13 +80,16 @@ pub async fn serve_tls(
 }
 
 /// Redirects a request to the same URL with HTTPS. The redirect is temporary, because an application
-/// may serve that name and port later.
+/// may serve that name and port later. The start page goes straight to the dashboard's own port,
+/// because some browsers warn about a certificate once for each port.
 pub fn redirect_to_https(request: &Request) -> Response {
     let host = request.headers().get(header::HOST);
     let Some(host) = host.and_then(|host| Authority::try_from(host.as_bytes()).ok()) else {
         return (StatusCode::BAD_REQUEST, "missing or invalid Host header\n").into_response();
     };
-    let port = host.port_u16().filter(|port| *port != 80).map(|port| format!(":{port}"));
+    let default = (request.uri().path() == "/").then_some(DASHBOARD_PORT);
+    let port =
+        host.port_u16().filter(|port| *port != 80).or(default).map(|port| format!(":{port}"));
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
     let location = format!("https://{}{}{path}", host.host(), port.unwrap_or_default());
     let headers = [(header::LOCATION, location.as_str()), (header::CONNECTION, "close")];

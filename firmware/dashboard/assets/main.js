@@ -1,7 +1,17 @@
 // The entry point: signs in, then starts the dashboard.
 
-import { start } from './app/shell.js';
+import { reloadWhenReachable } from './lib/recover.js';
 import { session } from './lib/session.js';
 
-if (session.token) start();
-else (await import('./pages/sign-in.js')).default(start);
+const modules = await Promise.all([import('./app/shell.js'), import('./pages/sign-in.js')]).catch((error) => {
+  // Browsers report a failed download as a TypeError.
+  if (!(error instanceof TypeError)) throw error;
+  return null;
+});
+if (modules) {
+  const [{ start }, { default: signIn }] = modules;
+  if (session.token) start();
+  else signIn(start);
+} else {
+  await reloadWhenReachable();
+}

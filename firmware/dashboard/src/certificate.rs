@@ -1,6 +1,15 @@
 //! The dashboard's self-signed certificate.
 
-use std::{fmt, fs::DirBuilder, io, os::unix::fs::DirBuilderExt, path::Path, sync::Arc};
+mod sharing;
+
+use std::{
+    fmt,
+    fs::DirBuilder,
+    io,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use bramble_peering::private_file;
 
@@ -17,8 +26,11 @@ use rustls::{
         CertificateDer, PrivateKeyDer,
         pem::{self, PemObject},
     },
+    server::{ClientHello, ResolvesServerCert},
+    sign::CertifiedKey,
 };
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
 /// A certificate cannot be created.
 #[derive(Debug, thiserror::Error)]
@@ -35,12 +47,14 @@ pub enum DashboardCertificateError {
 }
 
 /// A certificate with its key, as stored on disk.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Stored {
     /// The year in which it was issued.
     year: i16,
     certificate: String,
     key: String,
+    /// The digest of the CA of the cluster that shares it; `None` while only this node has the key.
+    authority: Option<String>,
 }
 
 impl Stored {
@@ -53,27 +67,74 @@ impl Stored {
         let is_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
         names.extend(hostname.bytes().all(is_name).then(|| format!("{hostname}.local")));
         let mut params = CertificateParams::new(names)?;
-        params.distinguished_name.push(DnType::CommonName, format!("Bramble {hostname}"));
+        params.distinguished_name.push(DnType::CommonName, "Bramble dashboard");
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         // Some browsers reject certificates that are valid for more than 825 days.
         params.not_before = date_time_ymd(year.into(), 1, 1);
         params.not_after = date_time_ymd(i32::from(year) + 2, 3, 1);
         let certificate = params.self_signed(&key)?.pem();
-        Ok(Self { year, certificate, key: key.serialize_pem() })
+        Ok(Self { year, certificate, key: key.serialize_pem(), authority: None })
+    }
+
+    /// It is never due within a year of being issued, so it outlasts a clock correction of that size.
+    fn is_due(&self, year: i16) -> bool {
+        year >= self.year.saturating_add(2)
+    }
+
+    fn save(&self, path: &Path) {
+        let text = serde_json::to_vec(self).unwrap_or_default();
+        if let Err(error) = private_file::write(path, &text) {
+            tracing::warn!(%error, "failed to save the dashboard certificate");
+        }
     }
 }
 
-/// A certificate with its key.
-#[derive(Clone)]
-pub struct DashboardCertificate {
-    certificate: CertificateDer<'static>,
-    config: Arc<ServerConfig>,
+/// A certificate that is ready for handshakes.
+struct Loaded {
     stored: Stored,
+    key: Arc<CertifiedKey>,
+    fingerprint: String,
+}
+
+impl Loaded {
+    fn new(stored: Stored) -> Result<Self, DashboardCertificateError> {
+        let certificate = CertificateDer::from_pem_slice(stored.certificate.as_bytes())?;
+        let digest = digest(&SHA256, &certificate);
+        let bytes: Vec<_> = digest.as_ref().iter().map(|byte| format!("{byte:02X}")).collect();
+        let key = PrivateKeyDer::from_pem_slice(stored.key.as_bytes())?;
+        let key = Arc::new(CertifiedKey::from_der(vec![certificate], key, &default_provider())?);
+        Ok(Self { stored, key, fingerprint: bytes.join(":") })
+    }
+}
+
+impl fmt::Debug for Loaded {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.fingerprint)
+    }
+}
+
+#[derive(Debug)]
+struct Resolver(watch::Receiver<Loaded>);
+
+impl ResolvesServerCert for Resolver {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(Arc::clone(&self.0.borrow().key))
+    }
+}
+
+/// The certificate that this node currently serves. Clones share it.
+#[derive(Debug, Clone)]
+pub struct DashboardCertificate {
+    path: PathBuf,
+    current: watch::Sender<Loaded>,
+    /// Changes only after the ingress proxy's files have.
+    fingerprint: watch::Sender<String>,
+    config: Arc<ServerConfig>,
 }
 
 impl DashboardCertificate {
     /// Loads the certificate from a private file, or creates and stores one, so that its fingerprint
-    /// is stable. It is renewed at the first start in the second year after its creation.
+    /// is stable. It is renewed in the second year after its creation.
     ///
     /// # Errors
     /// If there is no randomness, or the name is invalid.
@@ -90,10 +151,8 @@ impl DashboardCertificate {
         let read = private_file::read(path);
         let bytes = read.as_ref().ok().and_then(Option::as_deref).unwrap_or_default();
         let stored = serde_json::from_slice::<Stored>(bytes).ok();
-        match stored.and_then(|stored| Some((Self::load(&stored).ok()?, stored.year))) {
-            Some((certificate, issued)) if year < issued.saturating_add(2) => {
-                return Ok(certificate);
-            }
+        match stored.and_then(|stored| Loaded::new(stored).ok()) {
+            Some(loaded) if !loaded.stored.is_due(year) => return Self::new(path, loaded),
             None if matches!(read, Ok(Some(_))) => {
                 let consequence = "the dashboard has a new certificate, which browsers must accept";
                 bramble_durable::corruption::report(path, consequence);
@@ -101,34 +160,52 @@ impl DashboardCertificate {
             _ => {}
         }
         let stored = Stored::generate(hostname, year)?;
-        let text = serde_json::to_vec(&stored).unwrap_or_default();
-        // An unreadable file may be intact, so it is not overwritten.
-        if let Err(error) = read.and_then(|_| private_file::write(path, &text)) {
-            tracing::warn!(
-                "failed to save the dashboard certificate, so it will change after a restart: \
-                 {error}"
-            );
+        match read {
+            Ok(_) => stored.save(path),
+            // An unreadable file may be intact, so it is not overwritten.
+            Err(error) => tracing::warn!(%error, "failed to read the dashboard certificate"),
         }
-        Self::load(&stored)
+        Self::new(path, Loaded::new(stored)?)
     }
 
-    fn load(stored: &Stored) -> Result<Self, DashboardCertificateError> {
-        let certificate = CertificateDer::from_pem_slice(stored.certificate.as_bytes())?;
-        let key = PrivateKeyDer::from_pem_slice(stored.key.as_bytes())?;
+    fn new(path: &Path, loaded: Loaded) -> Result<Self, DashboardCertificateError> {
+        let fingerprint = watch::Sender::new(loaded.fingerprint.clone());
+        let current = watch::Sender::new(loaded);
         let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
-            .with_single_cert(vec![certificate.clone()], key)?;
-        Ok(Self { certificate, config: Arc::new(config), stored: stored.clone() })
+            .with_cert_resolver(Arc::new(Resolver(current.subscribe())));
+        Ok(Self { path: path.to_owned(), current, fingerprint, config: Arc::new(config) })
+    }
+
+    fn stored(&self) -> Stored {
+        self.current.borrow().stored.clone()
+    }
+
+    /// Serves and saves another certificate. Open connections continue.
+    fn replace(&self, stored: Stored, proxy_dir: &Path) -> Result<(), DashboardCertificateError> {
+        let loaded = Loaded::new(stored.clone())?;
+        let fingerprint = loaded.fingerprint.clone();
+        let previous = self.current.send_replace(loaded);
+        stored.save(&self.path);
+        if previous.fingerprint != fingerprint {
+            tracing::info!("the dashboard now uses the cluster's certificate {fingerprint}");
+            self.export(proxy_dir);
+            self.fingerprint.send_replace(fingerprint);
+        }
+        Ok(())
     }
 
     /// Writes `certificate.pem` and `key.pem` to a private directory, for the ingress proxy.
-    ///
-    /// # Errors
-    /// If the directory or a file cannot be written.
-    pub fn export(&self, directory: &Path) -> io::Result<()> {
+    pub fn export(&self, directory: &Path) {
+        if let Err(error) = self.write_files(directory) {
+            tracing::warn!(%error, "failed to write the dashboard certificate for the ingress proxy");
+        }
+    }
+
+    fn write_files(&self, directory: &Path) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-        let Stored { certificate, key, .. } = &self.stored;
+        let Stored { certificate, key, .. } = self.stored();
         for (name, pem) in [("certificate.pem", certificate), ("key.pem", key)] {
             bramble_durable::write_with_mode(&directory.join(name), pem.as_bytes(), 0o600)?;
         }
@@ -141,22 +218,14 @@ impl DashboardCertificate {
     }
 
     /// Its SHA-256, as browsers show it.
-    pub fn fingerprint(&self) -> String {
-        let digest = digest(&SHA256, &self.certificate);
-        let bytes: Vec<_> = digest.as_ref().iter().map(|byte| format!("{byte:02X}")).collect();
-        bytes.join(":")
+    pub fn fingerprint(&self) -> watch::Receiver<String> {
+        self.fingerprint.subscribe()
     }
 
     /// The certificate itself, for a browser that trusts it.
     #[cfg(test)]
     pub(super) fn certificate(&self) -> CertificateDer<'static> {
-        self.certificate.clone()
-    }
-}
-
-impl fmt::Debug for DashboardCertificate {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "DashboardCertificate({})", self.fingerprint())
+        self.current.borrow().key.cert[0].clone()
     }
 }
 
@@ -171,7 +240,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("page");
         let shown =
-            |year| DashboardCertificate::open_in_year(&path, "pi-1", year).unwrap().fingerprint();
+            |year| DashboardCertificate::open_in_year(&path, "pi-1", year).unwrap().certificate();
         let first = shown(2026);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!((shown(2026), shown(2027)), (first.clone(), first.clone()));

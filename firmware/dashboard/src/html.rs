@@ -34,8 +34,16 @@ pub(super) struct View<'a> {
 pub(super) fn page(view: &View<'_>) -> String {
     let error = view.error.as_deref().map(|error| notice("The request failed", error));
     let (card, credentials) = match &view.password {
-        Ok(PasswordStatus { has_password: true, .. }) => {
-            (SIGN_IN.to_owned(), format!("<details>\n{DOWNLOAD}{}</details>\n", commands(view)))
+        Ok(PasswordStatus { has_password: true, is_imported, .. }) => {
+            let hint = if *is_imported {
+                "Use the password that you entered in Raspberry Pi Imager."
+            } else {
+                "Manage your cluster's applications, nodes and storage."
+            };
+            (
+                SIGN_IN.replace("HINT", hint),
+                format!("<details>\n{DOWNLOAD}{}</details>\n", commands(view)),
+            )
         }
         Ok(PasswordStatus { is_first_visit: true, .. }) => (CHOOSE.to_owned(), String::new()),
         Ok(_) => (format!("{LATE}{CONFIGURE}"), String::new()),
@@ -57,7 +65,7 @@ pub(super) fn page(view: &View<'_>) -> String {
 <div class="welcome-help">
 <details>
 <summary>Why did the browser show a warning?</summary>
-<p>This node's certificate is self-signed. It must have this SHA-256 fingerprint:</p>
+<p>The cluster's certificate is self-signed. It must have this SHA-256 fingerprint:</p>
 <pre class="fingerprint">{fingerprint}</pre>
 <p>Compare the fingerprint in your browser's certificate viewer with the one on the node's console at boot, in its log or in MQTT.
 If they differ, the connection may be intercepted: do not enter your password.</p>
@@ -69,6 +77,24 @@ If they differ, the connection may be intercepted: do not enter your password.</
 "#,
         error = error.unwrap_or_default(),
         fingerprint = escaped(view.fingerprint),
+    )
+}
+
+/// Sends a browser on to `url`.
+pub(super) fn handoff(url: &str) -> String {
+    let url = escaped(url);
+    format!(
+        r#"{HEAD}<script type="module" src="/handoff.js"></script>
+<noscript><meta http-equiv="refresh" content="0; url={url}"></noscript>
+</head>
+<body>
+<main class="page welcome-tables">
+{BRAND}
+<p>The dashboard is at <a href="{url}">{url}</a>.</p>
+</main>
+</body>
+</html>
+"#
     )
 }
 
@@ -121,7 +147,7 @@ fn table(titles: [&str; 4], rows: impl Iterator<Item = [String; 4]>) -> String {
 /// With JavaScript, the dashboard takes this form over.
 const SIGN_IN: &str = r#"<form id="sign-in" method="post" action="/look">
 <h1>Sign in</h1>
-<p class="muted">Manage your cluster's applications, nodes and storage.</p>
+<p class="muted">HINT</p>
 <input name="username" value="admin" autocomplete="username" hidden>
 <div class="field">
 <label for="password">Admin password</label>
@@ -164,13 +190,13 @@ const CHOOSE: &str = r#"<form id="first-visit" method="post" action="/password">
 </div>
 <p class="notice bad" role="alert" hidden></p>
 <button class="button primary">Set password and continue</button>
-<p class="muted small">This form works only during the cluster's first hour.</p>
+<p class="muted small">This form works only on the local network, for an hour after the cluster starts.</p>
 </form>
 "#;
 
 const LATE: &str = r#"<h1>Set an admin password</h1>
 <p class="muted">This cluster has no admin password. This page can set one only during
-the cluster's first hour.</p>
+its first hour. If the cluster is still empty, switch all nodes off and on for another hour.</p>
 "#;
 
 const CONFIGURE: &str = r#"<p>Put a new password in <code>bramble.toml</code> on the SD card of any node, then reboot that node:</p>

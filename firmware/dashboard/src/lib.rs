@@ -36,6 +36,7 @@ use bramble_control::{
     password::attempts::AttemptCounter,
     services,
 };
+use tokio::sync::watch;
 
 pub use self::{
     certificate::{DashboardCertificate, DashboardCertificateError},
@@ -52,12 +53,13 @@ const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; 
                       img-src 'self' data:; connect-src 'self'; form-action 'self'; \
                       frame-ancestors 'none'; base-uri 'none'";
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 struct Dashboard {
     control: Arc<Control>,
     api: Router,
-    fingerprint: String,
+    fingerprint: watch::Receiver<String>,
     port: u16,
+    may_claim: AddressFilter,
     /// Failed login attempts on this node. The leader counts those of the cluster.
     attempts: Arc<AttemptCounter>,
     downloads: downloads::Downloads,
@@ -65,7 +67,13 @@ struct Dashboard {
 
 /// The dashboard's routes. Requests below `/api` are proxied to `api`. The page shows `fingerprint`,
 /// of its own certificate, and `port`, of the remote API.
-pub fn router(control: Arc<Control>, api: Router, fingerprint: String, port: u16) -> Router {
+pub fn router(
+    control: Arc<Control>,
+    api: Router,
+    fingerprint: watch::Receiver<String>,
+    port: u16,
+    may_claim: AddressFilter,
+) -> Router {
     let mut router = Router::new()
         .route("/", get(home))
         .route("/password", post(choose))
@@ -86,15 +94,26 @@ pub fn router(control: Arc<Control>, api: Router, fingerprint: String, port: u16
         api,
         fingerprint,
         port,
+        may_claim,
         attempts: Arc::default(),
         downloads: downloads::Downloads::default(),
     };
-    router.layer(middleware::from_fn(protect)).with_state(dashboard)
+    router
+        .layer(middleware::from_fn(server::handoff::intercept))
+        .layer(middleware::from_fn_with_state(Arc::clone(&dashboard.control), protect))
+        .with_state(dashboard)
 }
 
 /// Refuses cross-site requests and adds the security headers.
-async fn protect(request: Request, next: Next) -> Response {
+async fn protect(State(control): State<Arc<Control>>, request: Request, next: Next) -> Response {
+    let is_route =
+        !request.uri().path().starts_with("/api/") && origin::is_route(&control, request.headers());
     let mut response = match origin::check(request.method(), request.headers()) {
+        Ok(()) if is_route => {
+            let text =
+                "This name belongs to an application, which is not available at this address.\n";
+            (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
+        }
         Ok(()) => next.run(request).await,
         Err(refusal) => (StatusCode::FORBIDDEN, refusal).into_response(),
     };
@@ -174,7 +193,7 @@ impl Dashboard {
         let html = html::page(&html::View {
             host: origin::host(headers),
             port: self.port,
-            fingerprint: &self.fingerprint,
+            fingerprint: &self.fingerprint.borrow(),
             error: error.as_ref().map(ToString::to_string),
             password: password.map_err(|error| error.to_string()),
         });
@@ -182,6 +201,14 @@ impl Dashboard {
     }
 
     async fn choose(&self, client: &Client, form: &Form) -> Result<(), ControlError> {
+        if !matches!(client, Client::Address(address) if (self.may_claim)(*address)) {
+            let message = "the first password can be chosen only from the cluster's local network: \
+                           connect to it, or set [owner] password in bramble.toml";
+            return Err(ControlError::Refused {
+                status: StatusCode::FORBIDDEN,
+                message: message.to_owned(),
+            });
+        }
         form.confirmed("password")?;
         admin::choose_password(&self.control, form.attempt(client)).await
     }

@@ -3,9 +3,13 @@
 use std::net::IpAddr;
 
 use axum::http::{HeaderMap, Method, header};
+use bramble_control::Control;
 
 /// The default host name.
 const NAME: &str = "bramble.local";
+/// Domains that home networks use and the public DNS does not delegate.
+const PRIVATE_DOMAINS: [&str; 6] =
+    [".local", ".lan", ".home", ".home.arpa", ".internal", ".localdomain"];
 
 /// Refuses requests that another site caused.
 ///
@@ -16,7 +20,8 @@ pub(super) fn check(method: &Method, headers: &HeaderMap) -> Result<(), &'static
     let host = text(header::HOST).unwrap_or_default();
     if !is_ours(without_port(host)) {
         return Err(
-            "unrecognized host name: open https://bramble.local or the node's IP address\n",
+            "unrecognized host name: open https://bramble.local, the node's IP address, or a name \
+             in .lan, .internal or .home.arpa\n",
         );
     }
     if matches!(*method, Method::GET | Method::HEAD) && !headers.contains_key(header::UPGRADE) {
@@ -42,6 +47,15 @@ pub(super) fn host(headers: &HeaderMap) -> &str {
     host.map(without_port).filter(|host| is_ours(host)).unwrap_or(NAME)
 }
 
+/// Whether the visitor used the name of an ingress route. A worker knows only those in `.local`.
+pub(super) fn is_route(control: &Control, headers: &HeaderMap) -> bool {
+    let name = host(headers).trim_end_matches('.').to_ascii_lowercase();
+    control.node.network_map().ingress.as_ref().is_some_and(|ingress| {
+        ingress.local_names.contains(&name)
+            || control.cluster.state().routes().iter().any(|route| route.host == name)
+    })
+}
+
 fn without_port(host: &str) -> &str {
     match host.rsplit_once(':') {
         // An IPv6 address is in brackets.
@@ -58,7 +72,7 @@ fn is_ours(host: &str) -> bool {
     address.parse::<IpAddr>().is_ok()
         || (!name.is_empty()
             && name.bytes().all(is_name)
-            && (name.ends_with(".local") || !name.contains('.')))
+            && (PRIVATE_DOMAINS.iter().any(|domain| name.ends_with(domain)) || !name.contains('.')))
 }
 
 #[cfg(test)]
@@ -81,6 +95,8 @@ mod tests {
             assert!(!checked(Method::GET, &[("host", host)]), "{host}");
         }
         assert!(!checked(Method::GET, &[]));
+        assert!(is_ours("Bramble.LAN.") && is_ours("pi.home.arpa"));
+        assert!(!is_ours("bramble.lan.example.org") && !is_ours("example.plan"));
     }
 
     #[test]

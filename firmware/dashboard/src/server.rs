@@ -2,6 +2,7 @@
 //! accept only the LAN, whether the dashboard or the ingress proxy holds them.
 
 mod forwarded;
+pub(crate) mod handoff;
 
 use std::{
     collections::BTreeSet,
@@ -13,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use axum::Extension;
 use bramble_api::{
     Connections, Limits, Router,
     listener::{bind, serve_unless},
@@ -25,7 +27,7 @@ use tracing::info;
 use crate::{DashboardCertificate, router};
 
 /// The port on which the dashboard always listens.
-const PORT: u16 = 7443;
+const PORT: u16 = bramble_cluster::DASHBOARD_PORT;
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
 /// The time between attempts to bind a port that is in use.
@@ -47,6 +49,8 @@ pub struct Listeners {
     pub is_container: AddressFilter,
     /// See [`bramble_cluster::Lan`].
     pub is_on_lan: AddressFilter,
+    /// The clients that may choose the first password, on any port.
+    pub may_claim: AddressFilter,
 }
 
 impl fmt::Debug for Listeners {
@@ -61,14 +65,16 @@ pub async fn serve(
     api: Router,
     api_port: u16,
     certificate: DashboardCertificate,
-    Listeners { free_ports, proxy_dir, is_container, is_on_lan }: Listeners,
+    Listeners { free_ports, proxy_dir, is_container, is_on_lan, may_claim }: Listeners,
 ) -> Infallible {
-    let fingerprint = certificate.fingerprint();
+    let fingerprint = certificate.fingerprint().borrow().clone();
     info!(
         "the dashboard at https://bramble.local and on port {PORT} uses the certificate \
          {fingerprint}"
     );
-    let router = &router(control, api, fingerprint, api_port);
+    let router = &router(control, api, certificate.fingerprint(), api_port, may_claim);
+    let web_router =
+        &Router::new().fallback_service(router.clone()).layer(Extension(handoff::WebPort));
     let (connections, certificate) = (&Connections::new(LIMITS), &certificate);
     let filter = &|port: u16| -> AddressFilter {
         let (is_container, is_on_lan) = (Arc::clone(&is_container), Arc::clone(&is_on_lan));
@@ -92,6 +98,7 @@ pub async fn serve(
         let listener = bind((Ipv4Addr::UNSPECIFIED, port).into(), BIND_INTERVAL, report).await;
         let filter = filter(port);
         let is_allowed = move |address| filter(address);
+        let router = if port == PORT { router } else { web_router };
         serve_tls(listener, certificate.config(), connections.clone(), router.clone(), is_allowed)
             .await
     };
@@ -101,7 +108,7 @@ pub async fn serve(
     };
     tokio::select! {
         never = serve_on(PORT) => never,
-        never = forwarded::serve(&proxy_dir, router.clone(), filter(HTTPS_PORT)) => never,
+        never = forwarded::serve(&proxy_dir, web_router.clone(), filter(HTTPS_PORT)) => never,
         Ok(never) = serve_while_free(HTTPS_PORT) => never,
         Ok(never) = serve_while_free(HTTP_PORT) => never,
     }

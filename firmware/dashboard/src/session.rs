@@ -59,7 +59,7 @@ pub(super) async fn inspect(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let (id, _) = dashboard.authenticate(&bearer_token(&headers).unwrap_or_default())?;
-    let Dashboard { fingerprint, port, .. } = dashboard;
+    let (fingerprint, port) = (dashboard.fingerprint.borrow().clone(), dashboard.port);
     let session = json!({"id": id.to_string(), "fingerprint": fingerprint, "api_port": port});
     Ok(Json(session).into_response())
 }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bramble_api::{Connections, fixture::World, serve_tls};
+use bramble_control::password::ClaimWindow;
 use serde_json::Value;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -73,7 +74,9 @@ impl Visit {
             .with_no_client_auth();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
-        let router = router(world.control(board), api, certificate.fingerprint(), 2_376);
+        world.control(1).passwords.window.send_replace(ClaimWindow::Joined);
+        let router =
+            router(world.control(board), api, certificate.fingerprint(), 2_376, Arc::new(|_| true));
         let connections = Connections::default();
         let serving =
             serve_tls(listener, certificate.config(), connections, router, |ip| ip != SHUT_OUT);
@@ -257,10 +260,8 @@ async fn cross_site_requests_are_rejected() {
 #[tokio::test]
 async fn password_setup_closes_after_an_hour() {
     let world = World::new(1);
-    world.pass_an_hour();
-    // The first entry is dated one second after bootstrap.
-    world.pass_an_hour();
     let visit = Visit::begin(&world, 1).await;
+    world.control(1).passwords.window.send_replace(ClaimWindow::Closed);
     assert!(visit.get("/").await.text().contains("can set one only during"));
     let late = visit.post("/password", "password=open+sesame&again=open+sesame").await;
     assert_eq!(late.status, 409, "{}", late.text());

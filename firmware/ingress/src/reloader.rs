@@ -17,6 +17,7 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::{
     net::UnixStream,
+    sync::watch,
     time::{Instant, sleep, timeout},
 };
 
@@ -31,18 +32,25 @@ const RESPONSE_BYTES: usize = 16 * 1_024;
 /// A Caddyfile that only versions with `stream_close_delay` can parse. Parsing has no side effects.
 const STREAM_DELAY_PROBE: &str = ":80\nreverse_proxy localhost:1 {\nstream_close_delay 1s\n}\n";
 
-/// Keeps this node's proxy current, and passes health warnings to `warn`.
-pub async fn run(agent: &Agent, warn: impl Fn(Vec<String>)) -> Infallible {
+/// Keeps this node's proxy current, and passes health warnings to `warn`. `fingerprints` follows
+/// the dashboard's certificate, which the proxy reads from files.
+pub async fn run(
+    agent: &Agent,
+    mut fingerprints: watch::Receiver<String>,
+    warn: impl Fn(Vec<String>),
+) -> Infallible {
     let mut configuration: Option<Content> = None;
     loop {
+        let fingerprint = fingerprints.borrow_and_update().clone();
         let follow = async {
             match &configuration {
-                Some(configuration) => follow_task(agent, configuration, &warn).await,
+                Some(configuration) => follow_task(agent, configuration, &fingerprint, &warn).await,
                 None => pending().await,
             }
         };
         let next = tokio::select! {
             next = agent.document_changed(PROXY_SECRET, configuration.as_ref()) => next,
+            Ok(()) = fingerprints.changed() => continue,
             never = follow => match never {},
         };
         configuration = next;
@@ -54,6 +62,7 @@ pub async fn run(agent: &Agent, warn: impl Fn(Vec<String>)) -> Infallible {
 async fn follow_task(
     agent: &Agent,
     configuration: &Content,
+    fingerprint: &str,
     warn: &impl Fn(Vec<String>),
 ) -> Infallible {
     let mut containers = agent.keeper().containers();
@@ -68,7 +77,7 @@ async fn follow_task(
         };
         let load = async {
             if let Some(task) = task {
-                load_with_retries(agent, task, configuration, warn).await;
+                load_with_retries(agent, task, configuration, fingerprint, warn).await;
             }
             warn(Vec::new());
             pending::<Infallible>().await
@@ -92,11 +101,12 @@ async fn load_with_retries(
     agent: &Agent,
     task: TaskId,
     configuration: &Content,
+    fingerprint: &str,
     warn: &impl Fn(Vec<String>),
 ) {
     let (started, mut delay) = (Instant::now(), RETRY_FIRST);
     loop {
-        let attempt = timeout(LOAD_TIMEOUT, load(agent, task, configuration)).await;
+        let attempt = timeout(LOAD_TIMEOUT, load(agent, task, configuration, fingerprint)).await;
         let Err(error) = attempt.unwrap_or_else(|elapsed| Err(elapsed.into())) else { return };
         tracing::debug!(%error, "failed to configure the ingress proxy");
         if started.elapsed() >= STARTUP_GRACE {
@@ -110,11 +120,20 @@ async fn load_with_retries(
     }
 }
 
-async fn load(agent: &Agent, task: TaskId, configuration: &Content) -> io::Result<()> {
+async fn load(
+    agent: &Agent,
+    task: TaskId,
+    configuration: &Content,
+    fingerprint: &str,
+) -> io::Result<()> {
     // The container controls the path, so links in it must not lead to a socket of the node.
     let socket = agent.keeper().root(task).await?.resolve(admin_socket().as_ref())?;
     let path = format!("/proc/self/fd/{}", socket.as_raw_fd());
     let mut json: Value = serde_json::from_slice(configuration)?;
+    // The tag makes the configuration differ, so that Caddy reads the files again.
+    if let Some(Value::Array(tags)) = json.pointer_mut("/apps/tls/certificates/load_files/0/tags") {
+        tags.push(fingerprint.into());
+    }
     if post(&path, "/adapt", "text/caddyfile", STREAM_DELAY_PROBE.to_owned()).await?.is_ok() {
         delay_stream_close(&mut json);
     }

@@ -60,7 +60,7 @@ pub use linked::{
     BoardNetwork, BoardPort, Identity, LinkMap, LinkedContainer, LinkedContainers,
     PREFIX as LINK_PREFIX, RESOLVER_INSIDE,
 };
-pub use mdns::announce_local_names;
+pub use mdns::{announce_local_names, announce_node_name};
 pub use names::{Asker, Askers, NameServer, NamesError, OwnNames};
 pub use netlink::KernelError;
 pub use segment::{Segment, SegmentError};

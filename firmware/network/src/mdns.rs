@@ -1,4 +1,4 @@
-//! Announces the `.local` host names of ingress routes by multicast DNS (RFC 6762), over IPv4.
+//! Announces the `.local` host names of nodes and ingress routes by mDNS (RFC 6762), over IPv4.
 //!
 //! Every node probes for the names and watches for conflicts, so any of them can answer at once
 //! after a failover. A name that another device uses is reported and never renamed.
@@ -54,8 +54,29 @@ pub async fn announce_local_names(
             changed(&mut maps).await;
             continue;
         };
-        if let Err(error) = serve(me, role, &mut maps, &warn).await {
+        if let Err(error) = serve(me, Role::of, role, &mut maps, &warn).await {
             warn(vec![format!("cannot announce .local names on UDP port 5353: {error}")]);
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+}
+
+/// Announces this node's current name, and passes a conflict with another device to `warn`.
+pub async fn announce_node_name(
+    me: NodeId,
+    mut maps: watch::Receiver<Arc<NetworkMap>>,
+    warn: impl Fn(Vec<String>) + Send + Sync,
+) -> Infallible {
+    loop {
+        warn(Vec::new());
+        let role = Role::of_node(&maps.borrow_and_update(), me);
+        let Some(role) = role else {
+            changed(&mut maps).await;
+            continue;
+        };
+        // The map has the previous address for a moment after a new lease.
+        if let Err(error) = serve(me, Role::of_node, role, &mut maps, &warn).await {
+            tracing::debug!(%error, "failed to announce this node's name");
             sleep(RETRY_INTERVAL).await;
         }
     }
@@ -64,6 +85,7 @@ pub async fn announce_local_names(
 /// Serves until there is nothing to announce, or the node's address changes.
 async fn serve(
     me: NodeId,
+    role_of: fn(&NetworkMap, NodeId) -> Option<Role>,
     role: Role,
     maps: &mut watch::Receiver<Arc<NetworkMap>>,
     warn: &(dyn Fn(Vec<String>) + Send + Sync),
@@ -87,7 +109,7 @@ async fn serve(
                 responder.tick(Instant::now())
             }
             () = changed(maps) => {
-                let role = Role::of(&maps.borrow_and_update(), me);
+                let role = role_of(&maps.borrow_and_update(), me);
                 if let Some(role) = role.filter(|role| role.interface == interface) {
                     is_primary = role.is_primary;
                     responder.update(role.zone, Instant::now())
@@ -128,6 +150,21 @@ fn open(interface: Ipv4Addr) -> io::Result<UdpSocket> {
 }
 
 impl Role {
+    /// `bramble.local` belongs to the leader, even if a node has that name.
+    fn of_node(map: &NetworkMap, me: NodeId) -> Option<Self> {
+        let node = map.boards.get(&me)?;
+        let (label, interface) = (node.hostname.to_ascii_lowercase(), addresses(node).next()?);
+        let is_label = (1..=63).contains(&label.len())
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        let zone = Zone {
+            names: [format!("{label}.local")].into(),
+            address: interface,
+            is_answering: true,
+            cluster: map.boards.values().flat_map(addresses).collect(),
+        };
+        (is_label && label != "bramble").then_some(Self { zone, interface, is_primary: true })
+    }
+
     /// All nodes answer with the floating IP. Without one, the lowest-numbered node that runs the
     /// proxy answers with its own address.
     fn of(map: &NetworkMap, me: NodeId) -> Option<Self> {

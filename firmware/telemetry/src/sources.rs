@@ -28,7 +28,7 @@ pub struct Sources {
     /// The firmware's undervoltage and throttling flags, if it reports them.
     pub power: watch::Receiver<Option<Throttled>>,
     /// The SHA-256 of the dashboard's certificate, if the dashboard is served.
-    pub dashboard_fingerprint: Option<String>,
+    pub dashboard_fingerprint: Option<watch::Receiver<String>>,
 }
 
 impl Sources {
@@ -47,14 +47,14 @@ impl Sources {
             |local: &&LocalContainer| matches!(local.status.state, ContainerState::Running { .. });
         BoardReport {
             hostname: self.peering.description().hostname,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: bramble_node::os::image::version().to_owned(),
             role,
             tasks_running: containers.iter().filter(is_running).count(),
             problems: self.warnings.texts(),
             backup_problems: self.control.backups.warnings(),
             backups: self.control.backups.last_successes(),
             vitals: self.agent.get().map(Agent::vitals).unwrap_or_default(),
-            page_fingerprint: self.dashboard_fingerprint.clone(),
+            page_fingerprint: self.dashboard_fingerprint.as_ref().map(|it| it.borrow().clone()),
             cluster: membership.member().map(|member| member.cluster),
             power: *self.power.borrow(),
             can_reboot: self.is_appliance,

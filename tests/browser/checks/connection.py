@@ -73,10 +73,12 @@ def lose_own_node(ui: Dashboard) -> None:
     page, banner = ui.page, ui.page.locator(".banner")
     ui.wait("something is green", lambda: page.evaluate(GREEN_ELEMENTS) > 0)
     # The browser remembers a failed import, so the dashboard has to recover from it.
-    page.route("**/pages/images.js", lambda route: route.abort(), times=1)
-    page.get_by_role("link", name="Images").click()
-    expect(page.get_by_text("could not be downloaded")).to_be_visible()
-    page.go_back()
+    page.route("**/pages/secrets.js", lambda route: route.abort(), times=1)
+    with page.expect_event("load"):
+        page.get_by_role("link", name="Secrets").click()
+    expect(page.get_by_role("heading", name="Secrets", level=1)).to_be_visible()
+    page.get_by_role("link", name="Overview").click()
+    ui.wait("something is green again", lambda: page.evaluate(GREEN_ELEMENTS) > 0)
 
     ui.lab("cut", "1")
     started = time.monotonic()

@@ -63,10 +63,10 @@ def credentials(ui: Dashboard) -> None:
         click(ui, "Create and download")
     expect(ui.dialog.locator("pre")).to_contain_text(download.value.suggested_filename)
     with tarfile.open(download.value.path()) as archive:
-        headers = {"authorization": f"Bearer {archive.extractfile('token').read().decode()}"}
+        token = archive.extractfile("token").read().decode()
 
     def status() -> int:
-        return ui.context.request.get(f"{ui.address}/api/services", headers=headers).status
+        return ui.request("GET", "/services", token=token)[0]
 
     ui.wait("the credentials work", lambda: status() == 200)
     ui.check("settings-credentials")

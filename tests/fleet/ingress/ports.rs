@@ -122,6 +122,9 @@ fn check_dashboard(home: &Home, refusal: &str) {
         home.await_page(1, url, "[200]");
         home.await_page(1, &format!("{plain}/a?b"), &format!("[307]{url}/a?b"));
         assert_eq!(home.get(1, &format!("{plain}:7443"), &[]), format!(" [307]{direct}/"));
+        assert_eq!(home.get(1, &plain, &[]), format!(" [307]{direct}/"));
+        let page = home.get(1, url, &["-H", "Accept: text/html"]);
+        assert!(page.contains(&direct) && !page.contains("<form"), "{page}");
         assert_eq!(certificate(url), certificate(&direct));
         for source in [OUTSIDER, ROUTER] {
             let from = ["--interface", source];
@@ -139,6 +142,11 @@ fn check_origin_and_rate_limit(home: &Home) {
         home.get(1, &format!("https://bramble.local/{path}"), &options)
     };
     let correct = "password=open+sesame&again=open+sesame";
+    let outsider = ["--interface", OUTSIDER, "-d", correct];
+    let refusal = home.get(1, "https://bramble.local:7443/sign-in", &outsider);
+    assert!(refusal.contains("local network") && refusal.ends_with("[403]"), "{refusal}");
+    assert_eq!(post("sign-in", correct, ["-H", "Origin: https://bramble.local"]), "403");
+    assert!(home.get(1, "https://photos.local:7443", &[]).ends_with("[503]"));
     assert_eq!(post("password", correct, ["-H", "Origin: https://photos.local"]), "403");
     assert_eq!(post("password", correct, ["-H", "Origin: https://bramble.local"]), "303");
     let statuses = Vec::from_iter((0..6).map(|attempt| {
@@ -146,4 +154,36 @@ fn check_origin_and_rate_limit(home: &Home) {
     }));
     assert_eq!(statuses, ["403", "403", "403", "403", "403", "429"]);
     assert_eq!(post("look", correct, ["--interface", NEIGHBOUR]), "200");
+}
+
+mod extended {
+    use std::collections::BTreeSet;
+
+    use crate::ingress::{avahi::Avahi, fixture::Home};
+
+    #[test]
+    fn every_node_and_proxy_has_its_name_and_one_certificate_until_the_ca_rotates() {
+        let home = Home::new(4);
+        let (project, lab) = (&home.project, &home.project.lab);
+        home.create("photos", "-l bramble.ingress=photos.local:8000");
+        let avahi = Avahi::start(&home, "laptop");
+        for node in 1..=4 {
+            home.await_page(node, "https://photos.local", "photos for");
+            lab.wait("its name resolves", || {
+                avahi.resolve(&format!("board{node}.local")) == Some(node)
+            });
+        }
+        let served = || -> BTreeSet<String> {
+            let options = ["-o", "/dev/null", "-w", "%{certs}"];
+            let urls = ["https://bramble.local", "https://bramble.local:7443"];
+            (1..=4).flat_map(|node| urls.map(|url| home.get(node, url, &options))).collect()
+        };
+        let first = served();
+        assert!(first.len() == 1 && first.iter().all(|it| it.contains("BEGIN")), "{first:?}");
+        project.run("docker swarm ca --rotate --detach");
+        lab.wait("all serve one new certificate", || {
+            let next = served();
+            next.len() == 1 && next != first
+        });
+    }
 }

@@ -4,12 +4,11 @@ import { count, sentence, urlHost } from '../lib/format.js';
 import { cluster, connection, hasSnapshot, nodes, problems, refusal } from '../lib/live.js';
 import { protectionCaveat } from '../lib/protection.js';
 import { currentHash } from '../lib/router.js';
+import { DASHBOARD_PORT } from '../lib/session.js';
 import { byUrgency, openProblems, problemStatus } from '../lib/status.js';
 import { Button, html, Notice } from '../ui.js';
 
 /** @import {Status, View} from '../lib/types.js' */
-
-const DASHBOARD_PORT = 7443;
 
 /** @type {() => Status} */
 export function clusterStatus() {
@@ -42,6 +41,7 @@ export function ConnectionBanner() {
       ? `${sentence(refusal.value || 'this node is not responding')} Retrying.`
       : 'This node reaches too few managers. Running tasks continue, but changes are blocked until more are online.',
     hasSnapshot() && 'This page shows the last known state.',
+    isLost && !refusal.value && 'If this lasts, reload the page: the certificate may have been renewed.',
     others.length > 0 && 'You can also sign in on another node.',
   ];
   return html`<div class="banner">

@@ -4,6 +4,7 @@ import { useEffect, useMemo, useRef, useState } from '../vendor/hooks.mjs';
 import { computed } from '../vendor/signals.mjs';
 import { errorText } from './format.js';
 import { cluster, connection, isVisible } from './live.js';
+import { reloadWhenReachable } from './recover.js';
 
 /**
  * @template T
@@ -58,17 +59,14 @@ export function useResource(load, inputs = [], { interval } = {}) {
 }
 
 /**
- * Imports a module on demand. Browsers remember a failed import until the document is loaded again, so that is
- * what a retry does, and what happens if an import still fails after an outage.
+ * Imports a module on demand. After a failed download, the page reloads as soon as the node responds.
  * @type {<T>(load: () => Promise<T>) => Resource<T>}
  */
 export function useModule(load) {
-  const sawOutage = useRef(false);
-  sawOutage.current ||= isLost.value;
   const resource = useResource((signal) => load().catch((cause) => {
     // Browsers report a failed download as a TypeError.
     if (!(cause instanceof TypeError)) throw cause;
-    if (sawOutage.current && !signal.aborted) location.reload();
+    reloadWhenReachable(() => !signal.aborted);
     throw new Error(`a part of the dashboard could not be downloaded (${cause.message})`);
   }));
   return { ...resource, reload: async () => location.reload() };

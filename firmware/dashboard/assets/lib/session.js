@@ -1,5 +1,8 @@
 // This browser's session. All tabs of one address share it.
 
+/** Sessions exist only on this port, which no workload can publish. */
+export const DASHBOARD_PORT = 7443;
+
 const TOKEN_KEY = 'bramble-token';
 const NAME_KEY = 'bramble-name';
 const NOTICE_KEY = 'bramble-notice';
@@ -23,6 +26,12 @@ export const session = {
     localStorage.setItem(TOKEN_KEY, token);
   },
 
+  /** @type {() => void} */
+  clear() {
+    localStorage.removeItem(TOKEN_KEY);
+    localStorage.removeItem(NAME_KEY);
+  },
+
   /** Returns to the sign-in page after the node refused the token. @type {() => void} */
   end() {
     if (!isSigningOut && session.token) forget(ENDED);
@@ -44,8 +53,7 @@ export function reloadPage() {
 
 /** @type {(notice: string) => void} */
 function forget(notice) {
-  localStorage.removeItem(TOKEN_KEY);
-  localStorage.removeItem(NAME_KEY);
+  session.clear();
   sessionStorage.setItem(NOTICE_KEY, notice);
   reloadPage();
 }
@@ -53,12 +61,17 @@ function forget(notice) {
 /** Revokes the session. The browser forgets its token even if the cluster is down. @type {() => Promise<void>} */
 export async function signOut() {
   isSigningOut = true;
+  forget((await revoke()) ? '' : NOT_REVOKED);
+}
+
+/** Resolves to whether the token is known to be invalid now. @type {() => Promise<boolean>} */
+export async function revoke() {
   const response = await fetch(`/api/bramble/accesses/${encodeURIComponent(localStorage.getItem(NAME_KEY) ?? '')}`, {
     method: 'DELETE',
     headers: { authorization: `Bearer ${session.token}` },
     signal: AbortSignal.timeout(SIGN_OUT_TIMEOUT),
   }).catch(() => null);
-  forget(response?.ok || response?.status === 401 ? '' : NOT_REVOKED);
+  return response?.ok || response?.status === 401;
 }
 
 // Another tab signed out, or the site's data was cleared.

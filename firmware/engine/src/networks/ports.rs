@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
-use bramble_cluster::{NetworkMap, NodeId, PortProtocol, PublishMode};
+use bramble_cluster::{DASHBOARD_PORT, NetworkMap, NodeId, PortProtocol, PublishMode};
 use bramble_network::BoardPort;
 
 use super::wishes::WantedPort;
@@ -64,6 +64,9 @@ impl TakenPorts {
                 }
             }
         }
+        // Also while the dashboard is not listening: its origin holds the browsers' sessions.
+        let anywhere: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+        taken.extend(anywhere.map(|ip| (PortProtocol::Tcp, DASHBOARD_PORT, ip)));
         Self(taken)
     }
 
@@ -163,6 +166,7 @@ mod tests {
         assert!(take(&mut taken, want(None, (9000, 9000))).is_err());
         assert_eq!(take(&mut taken, want(None, (0, 0))), Ok(32_768));
         assert_eq!(take(&mut taken, want(None, (0, 0))), Ok(32_769));
+        assert!(take(&mut taken, want(Some("10.0.0.1"), (7443, 7443))).is_err());
         let listening = take(&mut taken, want(None, (22, 22))).expect_err("a program is there");
         assert!(listening.contains("address already in use"), "{listening}");
     }

@@ -158,7 +158,7 @@ impl Responder {
         let problems = self.claims.iter().filter_map(|(name, claim)| {
             Some(format!(
                 "{name} is already used by the device at {}, so it is not announced: rename that \
-                 device, or choose another name in the bramble.ingress label",
+                 device, or choose another name for the node or in the bramble.ingress label",
                 claim.conflict?
             ))
         });

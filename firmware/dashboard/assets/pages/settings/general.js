@@ -7,6 +7,7 @@ import {
   Button, Card, Code, confirm, Facts, FormDialog, html, Notice, Resource, TextField, toast, useResource, useState,
 } from '../../ui.js';
 import { DialogButton } from './editing.js';
+import { TimeZone } from './time-zone.js';
 
 /** @import {View} from '../../lib/types.js' */
 /** @import {EditorProps} from './editing.js' */
@@ -20,9 +21,10 @@ export function General() {
       <${Cluster} swarm=${data} />
       <${FloatingIp} address=${data.Spec.SharedAddress} onSaved=${swarm.reload} />
     </div>`}<//>
+    <${TimeZone} />
     <${Card} title="Dashboard certificate"
-      description="Each node signs its own certificate, so a browser warns on its first visit.">
-      <p>This is the SHA-256 fingerprint of the node that serves this page. Compare it before you accept a warning.</p>
+      description="All nodes share one self-signed certificate, so a browser warns on its first visit.">
+      <p>This is its SHA-256 fingerprint. Compare it before you accept a warning.</p>
       <${Resource} of=${own}>${({ fingerprint }) => html`<${Code} text=${fingerprint} />`}<//>
     <//>`;
 }

@@ -1,0 +1,137 @@
+//! All members serve the leader's certificate, so a browser that accepted it follows a failover.
+//!
+//! Each node keeps a copy in its own file, not in the Raft log: workers and locked managers need it
+//! too, and earlier releases can read that file. A leader without a valid copy asks the other nodes
+//! before it issues one. A copy is valid for one cluster CA, so rotating the CA replaces it.
+
+use std::{convert::Infallible, future::ready, path::PathBuf, sync::Arc, time::Duration};
+
+use axum::{Json, Router, routing::get};
+use bramble_cluster::{NodeId, chain};
+use bramble_control::{Control, peer};
+use jiff::{Timestamp, tz::TimeZone};
+use ring::digest::{SHA256, digest};
+use tokio::time::{Instant, sleep};
+
+use super::{DashboardCertificate, Stored};
+
+const PATH: &str = "/bramble/dashboard/certificate";
+/// How often a node checks its own view of the cluster.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between requests to the leader doubles up to this while that view is unchanged.
+const REFRESH_MAX: Duration = Duration::from_secs(300);
+
+/// Everything that can make a certificate obsolete.
+#[derive(PartialEq, Eq)]
+struct View {
+    leader: NodeId,
+    year: i16,
+    /// Unknown on a worker.
+    authority: Option<String>,
+}
+
+impl View {
+    fn of(control: &Control) -> Option<Self> {
+        let cluster = &control.cluster;
+        let leader = (cluster.leader)()?;
+        if leader == cluster.node && !cluster.leadership.borrow().is_leader_here {
+            return None;
+        }
+        let now = Timestamp::from_millisecond((cluster.now)().as_millis().try_into().ok()?).ok()?;
+        let state = cluster.state();
+        let authority =
+            state.cluster().map(|it| hex::encode(digest(&SHA256, &it.authority.certificate)));
+        Some(Self { leader, year: now.to_zoned(TimeZone::UTC).year(), authority })
+    }
+
+    fn accepts(&self, stored: &Stored) -> bool {
+        stored.authority.is_some()
+            && (self.authority.is_none() || self.authority == stored.authority)
+            && !stored.is_due(self.year)
+    }
+
+    /// The choice of a leader whose `own` certificate is not the cluster's.
+    fn choose(&self, own: Stored, others: Vec<Stored>, hostname: &str) -> Option<Stored> {
+        let authority = Some(self.authority.clone()?);
+        others.into_iter().find(|other| self.accepts(other)).or_else(|| {
+            // A browser may have accepted it already, but former members must not know its key.
+            let is_usable = own.authority.is_none() && !own.is_due(self.year);
+            let chosen =
+                if is_usable { own } else { Stored::generate(hostname, self.year).ok()? };
+            Some(Stored { authority, ..chosen })
+        })
+    }
+}
+
+impl DashboardCertificate {
+    /// The route that returns the shared certificate with its key. Serve it only to members.
+    pub fn peer_routes(&self) -> Router {
+        let certificate = self.clone();
+        let shared =
+            move || ready(Json(Some(certificate.stored()).filter(|it| it.authority.is_some())));
+        Router::new().route(PATH, get(shared))
+    }
+
+    /// Keeps this certificate, and its copy in `proxy_dir`, equal to the cluster's.
+    pub async fn share(self, control: Arc<Control>, proxy_dir: PathBuf) -> Infallible {
+        let (mut previous, mut delay, mut due) = (None, POLL_INTERVAL, Instant::now());
+        let mut rotation = None;
+        loop {
+            // A worker learns of a rotation only from its map.
+            let (view, mapped) = (View::of(&control), control.node.network_map().authority);
+            if view != previous || mapped != rotation {
+                (delay, due) = (POLL_INTERVAL, Instant::now());
+            }
+            if let Some(view) = view.as_ref().filter(|_| Instant::now() >= due) {
+                if let Some(next) = self.successor(&control, view).await {
+                    let (certificate, directory) = (self.clone(), proxy_dir.clone());
+                    let replace = move || certificate.replace(next, &directory);
+                    if let Err(error) = bramble_threads::blocking(replace).await {
+                        tracing::warn!("{}", chain(&error));
+                    }
+                }
+                (delay, due) = ((delay * 2).min(REFRESH_MAX), Instant::now() + delay);
+            }
+            (previous, rotation) = (view, mapped);
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// The certificate that must replace this one, if any.
+    async fn successor(&self, control: &Control, view: &View) -> Option<Stored> {
+        let own = self.stored();
+        if view.leader != control.cluster.node {
+            let offered: Option<Stored> = peer::query_one(control, view.leader, PATH).await?;
+            return offered.filter(|offered| view.accepts(offered) && *offered != own);
+        }
+        // The other nodes are known only from the network map.
+        let map = control.node.network_map();
+        let node = map.boards.get(&view.leader).filter(|_| !view.accepts(&own))?;
+        let others = peer::query_all::<Option<Stored>>(control, PATH).await;
+        view.choose(own, others.into_iter().filter_map(|it| it.1).collect(), &node.hostname)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn view(year: i16, authority: &str) -> View {
+        View { leader: NodeId::default(), year, authority: Some(authority.to_owned()) }
+    }
+
+    #[test]
+    fn the_founders_certificate_lasts_until_it_is_due_or_the_ca_changes() {
+        let [founder, newcomer] = ["a", "b"].map(|name| Stored::generate(name, 2026).unwrap());
+        let shared = view(2026, "ca").choose(founder.clone(), Vec::new(), "a").unwrap();
+        assert_eq!(shared.certificate, founder.certificate);
+        let later = view(2027, "ca");
+        assert!(later.accepts(&shared) && !later.accepts(&newcomer));
+        let elected = later.choose(newcomer, vec![shared.clone()], "b").unwrap();
+        assert_eq!(elected.certificate, shared.certificate);
+        for view in [view(2028, "ca"), view(2026, "rotated")] {
+            let next = view.choose(shared.clone(), vec![shared.clone()], "a").unwrap();
+            assert!(!view.accepts(&shared) && view.accepts(&next) && next.key != shared.key);
+        }
+    }
+}
