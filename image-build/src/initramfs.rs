@@ -25,6 +25,8 @@ pub(crate) struct Ingredients<'a> {
     pub(crate) features: Vec<&'a Feature>,
     pub(crate) binary: &'a [u8],
     pub(crate) version: &'a str,
+    /// The URL of the update index.
+    pub(crate) channel: Option<&'a str>,
     /// An empty data partition, compressed.
     pub(crate) data: &'a [u8],
     /// The public keys trusted for updates, by file name.
@@ -57,7 +59,10 @@ pub(crate) fn build(from: &Ingredients<'_>) -> Result<(Vec<u8>, Summary)> {
     archive.file("sbin/e2fsck", 0o755, from.packages.expect("usr/sbin/e2fsck.static")?);
     archive.file("etc/bramble/data.ext4.gz", 0o644, from.data);
     archive.file("etc/bramble/version", 0o644, format!("{}\n", from.version));
-    // Appliances use UTC. Users often bind-mount these files into containers.
+    if let Some(url) = from.channel {
+        archive.file("etc/bramble/channel", 0o644, format!("{url}\n"));
+    }
+    // Containers often bind these files. The daemon writes the cluster's time zone to them.
     archive.file("etc/localtime", 0o644, utc());
     archive.file("etc/timezone", 0o644, "Etc/UTC\n");
     for (name, key) in from.trust {
@@ -125,7 +130,9 @@ fn add_firmware(
         // a key that must be enabled when the kernel is built.
         let in_package = match name.as_str() {
             "regulatory.db" | "regulatory.db.p7s" => format!("{name}-upstream"),
-            name => name.to_owned(),
+            // The driver derives the file name from the device tree. A Pi 5 with the D0 chip has its
+            // own tree and the same radio.
+            name => name.replace("5-model-b-d0.", "5-model-b."),
         };
         let content = from.packages.expect(&format!("usr/lib/firmware/{in_package}"))?;
         summary.firmware_bytes += content.len();

@@ -7,7 +7,7 @@ use crate::builder::{Built, SLOT_A};
 /// The start of the panic log's memory.
 const RAMOOPS: usize = 0x0b00_0000;
 
-/// The Pi 5's tree with the D0 overlay equals the kernel's own D0 tree, except for GPIO line names.
+/// The Pi 5's tree with the D0 overlay equals the kernel's own D0 tree, except for names.
 pub(crate) fn d0_overlay_reproduces_the_d0_tree(built: &Built) {
     let d0 = source(built, "bcm2712-d-rpi-5-b", &[]);
     assert!(d0.contains("brcm,bcm2712d0-pinctrl"), "{d0}");
@@ -45,7 +45,7 @@ fn overlay(built: &Built, name: &str) -> Vec<u8> {
     built.file(SLOT_A, &format!("overlays/{name}.dtbo"))
 }
 
-/// The sorted source of `tree` with `overlays` applied, without GPIO line names.
+/// The sorted source of `tree` with `overlays` applied, without the names of the board and its GPIO lines.
 fn source(built: &Built, tree: &str, overlays: &[&str]) -> String {
     let folder = tempfile::tempdir().unwrap();
     let run = |program: &str, arguments: &[&str]| {
@@ -59,6 +59,8 @@ fn source(built: &Built, tree: &str, overlays: &[&str]) -> String {
         run("fdtoverlay", &["-i", "tree", "-o", "tree", "overlay"]);
     }
     let text = run("dtc", &["-q", "-s", "-I", "dtb", "-O", "dts", "tree"]);
-    let lines: Vec<_> = text.lines().filter(|line| !line.contains("gpio-line-names")).collect();
+    let names = ["gpio-line-names", "Raspberry Pi 5", "raspberrypi,5-model-b"];
+    let lines: Vec<_> =
+        text.lines().filter(|line| !names.iter().any(|name| line.contains(name))).collect();
     lines.join("\n")
 }
