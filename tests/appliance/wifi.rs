@@ -63,6 +63,7 @@ fn a_node_joins_wpa2_wpa3_and_open_networks_and_explains_each_failure() {
     lab.restart_daemon_with("");
     let left = lab.shell("busybox find /proc/1/root/usr -name 'wpa_supplicant' -o -name '*.so*'");
     assert_eq!(left, "", "a node without Wi-Fi frees the supplicant's memory");
+    placeholder_address(&lab);
     assert_no_secret(&lab.board.console().lines_with("").concat());
 }
 
@@ -121,6 +122,14 @@ fn open_network(lab: &Lab) {
     lab.access_point("");
     lab.restart_daemon_with(&wifi(None));
     lab.expect_connection();
+}
+
+/// The daemon finds the radio as it is after the boot of a Pi 5.
+fn placeholder_address(lab: &Lab) {
+    let link = "busybox nsenter -t 1 -n busybox ip link";
+    lab.shell(&format!("{link} set wlan0 down && {link} set wlan0 address b8:27:eb:74:f2:6c"));
+    lab.restart_daemon_with(&wifi(None));
+    lab.wait_until(&format!("{link} show wlan0 | grep 'link/ether 02:'"));
 }
 
 fn assert_no_secret(text: &str) {

@@ -16,6 +16,7 @@ pub(crate) mod kernel;
 mod last_lease;
 mod plan;
 mod port;
+mod radio_address;
 mod resolvers;
 mod settings;
 pub(crate) mod socket;
@@ -152,6 +153,7 @@ impl Uplink {
     async fn look(&mut self) -> Result<Option<Instant>, UplinkError> {
         let mut links = self.kernel.links().await?;
         let mut choice = ChosenInterfaces::new(&links, &self.settings, is_wireless);
+        self.replace_placeholder(&links, &mut choice).await;
         if self.bring_up(&links, &mut choice).await {
             links = self.kernel.links().await?;
         }
@@ -172,6 +174,23 @@ impl Uplink {
         }
         self.tell(&carriers, choice.problems).await?;
         Ok(again_at)
+    }
+
+    /// Gives the Wi-Fi adapter a unique MAC address before it is brought up, if it has none.
+    async fn replace_placeholder(&self, links: &[Link], choice: &mut ChosenInterfaces) {
+        let radio = links.iter().find(|link| choice.wireless == Some(link.index));
+        let Some(radio) = radio.filter(|link| radio_address::is_placeholder(link)) else { return };
+        if radio.is_up {
+            choice.problems.push(format!(
+                "{}: the MAC address is not unique: use Wi-Fi on only one board of this model",
+                radio.name
+            ));
+        } else if let Err(error) = self.kernel.set_hardware(radio, radio_address::unique()).await {
+            tracing::warn!(
+                error = chain(&error),
+                "the Wi-Fi adapter keeps its placeholder address"
+            );
+        }
     }
 
     /// Brings interfaces up and creates missing VLANs. Returns whether anything changed.

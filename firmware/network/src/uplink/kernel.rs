@@ -80,6 +80,16 @@ impl Kernel {
         up.map_err(explain(format!("bring up {}", link.name)))
     }
 
+    /// Changes the MAC address of an interface that is down.
+    pub(crate) async fn set_hardware(
+        &self,
+        link: &Link,
+        address: HardwareAddress,
+    ) -> Result<(), KernelError> {
+        let set = self.0.set_link_address_by_index(link.index, address).await;
+        set.map_err(explain(format!("set the MAC address of {}", link.name)))
+    }
+
     /// Creates a VLAN interface on `parent`.
     pub(crate) async fn add_vlan(
         &self,
