@@ -118,11 +118,16 @@ impl FakeFirmware {
             fs::write(&path, image.file(partition, name)?)?;
             Ok(path)
         };
-        let cmdline = image.text(partition, &config.cmdline)?;
+        let mut cmdline = image.text(partition, &config.cmdline)?.trim().to_owned();
+        // A slot that names itself gets no help, as with an old EEPROM. For other slots, this
+        // replaces the partition number in the device tree.
+        if !cmdline.contains("bramble.slot=") {
+            cmdline = format!("{cmdline} bramble.slot={slot}");
+        }
         Ok(Boot {
             kernel: take(&config.kernel)?,
             initramfs: config.initramfs.as_deref().map(take).transpose()?,
-            cmdline: format!("{} bramble.slot={slot}", cmdline.trim()),
+            cmdline,
             slot,
             is_trial,
             watchdog_seconds: config.watchdog_seconds,

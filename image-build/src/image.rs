@@ -9,13 +9,16 @@ mod start;
 use std::{collections::BTreeSet, io::Write, path::Path};
 
 use anyhow::Result;
+use bramble_host::slot::Slot;
 use flate2::{Compression, GzBuilder};
 
 use self::overlays::{BoardTree, Overlays};
 use crate::{
     Order,
     card::Card,
-    data, firmware, hardware, initramfs, keys,
+    data,
+    fat::Volume,
+    firmware, hardware, initramfs, keys,
     kind::Kind,
     modules::Modules,
     output, packages,
@@ -69,6 +72,7 @@ pub(crate) fn build(order: &Order) -> Result<()> {
         version: &order.version,
         data: &gzip(&data)?,
         trust: &trust(order)?,
+        channel: order.channel.as_deref(),
         licences: &licences,
     };
     let (archive, summary) = initramfs::build(&ingredients)?;
@@ -98,8 +102,8 @@ pub(crate) fn build(order: &Order) -> Result<()> {
             boot: start::volume(kind, &tree)?.bytes()?,
             // Place the files close to their copies in slot B, within zstd's window, which halves
             // the compressed size.
-            slot_a: slot.bytes_at_end()?,
-            slot_b: slot.renamed(LABEL_B.0, LABEL_B.1).bytes()?,
+            slot_a: placed(&slot, kind, Slot::A).bytes_at_end()?,
+            slot_b: placed(&slot, kind, Slot::B).bytes()?,
             data,
         };
         match order.raw {
@@ -108,6 +112,17 @@ pub(crate) fn build(order: &Order) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// A copy of `volume` that names its slot, which older bootloaders do not report.
+fn placed(volume: &Volume, kind: Kind, slot: Slot) -> Volume {
+    let (label, id) = match slot {
+        Slot::A => LABEL_A,
+        Slot::B => LABEL_B,
+    };
+    let mut volume = volume.renamed(label, id);
+    volume.file("cmdline.txt", slot.label(kind.command_line()));
+    volume
 }
 
 /// Tests boot an emulated PC with unoptimized firmware, which fits its slot only when compressed.

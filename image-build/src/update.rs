@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, BufWriter, Write},
+    io::{self, BufWriter, Cursor, Seek, Write},
     path::{Path, PathBuf},
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -11,6 +11,7 @@ use anyhow::{Context, Result, bail};
 use bramble_cluster::Digest;
 use bramble_host::update::{Compression, Content, Header, write_head};
 use clap::Args;
+use fatfs::{FileSystem, FsOptions};
 use flate2::write::GzEncoder;
 use minisign::SecretKey;
 use ring::digest::{SHA256, digest};
@@ -116,6 +117,7 @@ fn slot_of(mut bytes: Vec<u8>) -> Result<Vec<u8>> {
         let slot = start.zip(end).and_then(|(start, end)| bytes.get(start..end));
         bytes =
             slot.context("the disk image is truncated before the end of its first slot")?.to_vec();
+        unlabel(&mut bytes).context("failed to read cmdline.txt in the first slot")?;
     }
     let is_fat = bytes.get(510..512) == Some(&[0x55, 0xaa]);
     if bytes.len() > SLOT_BYTES_MAX || !bytes.len().is_multiple_of(512) || !is_fat {
@@ -127,7 +129,23 @@ fn slot_of(mut bytes: Vec<u8>) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn content(bytes: &[u8]) -> Content {
+/// Removes the name of a card's slot. Earlier releases write an update to either slot unchanged.
+fn unlabel(slot: &mut [u8]) -> io::Result<()> {
+    let file_system = FileSystem::new(Cursor::new(slot), FsOptions::new())?;
+    let mut file = file_system.root_dir().open_file("cmdline.txt")?;
+    let line = io::read_to_string(&mut file)?;
+    let (labels, words): (Vec<_>, Vec<_>) =
+        line.split_whitespace().partition(|word| word.starts_with("bramble.slot="));
+    if !labels.is_empty() {
+        file.rewind()?;
+        writeln!(file, "{}", words.join(" "))?;
+        file.truncate()?;
+    }
+    drop(file);
+    file_system.unmount()
+}
+
+pub(crate) fn content(bytes: &[u8]) -> Content {
     let mut sha256 = [0; 32];
     sha256.copy_from_slice(digest(&SHA256, bytes).as_ref());
     Content { bytes: bytes.len() as u64, sha256: Digest::from_bytes(sha256) }
@@ -148,9 +166,18 @@ mod tests {
     use super::*;
 
     fn slot() -> Vec<u8> {
-        let mut slot = vec![3; 4096];
-        slot[510..512].copy_from_slice(&[0x55, 0xaa]);
-        slot
+        slot_with("quiet\n")
+    }
+
+    fn slot_with(command_line: &str) -> Vec<u8> {
+        let mut slot = Cursor::new(vec![0; 1 << 20]);
+        fatfs::format_volume(&mut slot, fatfs::FormatVolumeOptions::new()).unwrap();
+        slot.rewind().unwrap();
+        let file_system = FileSystem::new(&mut slot, FsOptions::new()).unwrap();
+        write!(file_system.root_dir().create_file("cmdline.txt").unwrap(), "{command_line}")
+            .unwrap();
+        drop(file_system);
+        slot.into_inner()
     }
 
     #[test]
@@ -178,14 +205,20 @@ mod tests {
 
     #[test]
     fn a_cards_first_slot_is_extracted_and_invalid_input_rejected() {
-        let mut card = vec![0; 5 << 20];
-        for (entry, start, length) in [(446, 8192_u32, 8_u32), (462, 9000, 8)] {
+        let mut card = vec![0; 6 << 20];
+        for (entry, start, length) in [(446, 8192_u32, 8_u32), (462, 9000, 2048)] {
             card[entry + 4] = 0x0c;
             card[entry + 8..entry + 12].copy_from_slice(&start.to_le_bytes());
             card[entry + 12..entry + 16].copy_from_slice(&length.to_le_bytes());
         }
-        card[9000 * 512..][..4096].copy_from_slice(&slot());
+        card[9000 * 512..][..1 << 20].copy_from_slice(&slot());
         assert_eq!(slot_of(card.clone()).unwrap(), slot());
+        card[9000 * 512..][..1 << 20]
+            .copy_from_slice(&slot_with("quiet bramble.slot=a panic=10\n"));
+        let update = Cursor::new(slot_of(card.clone()).unwrap());
+        let file_system = FileSystem::new(update, FsOptions::new()).unwrap();
+        let file = file_system.root_dir().open_file("cmdline.txt").unwrap();
+        assert_eq!(io::read_to_string(file).unwrap(), "quiet panic=10\n");
         card.truncate(9001 * 512);
         assert!(slot_of(card).is_err());
         assert!(slot_of(vec![0; 4096]).is_err());

@@ -25,18 +25,33 @@ fn reboots(board: &mut Machine, slot: Slot, sign: &str) {
 #[test]
 fn good_kernel_arguments_are_committed_and_bad_ones_are_rolled_back() {
     let segment = Segment::new();
-    let mut board = Machine::with(&segment, 1, Settings::default());
+    // A Pi's firmware passes this. Unless PID 1 stops the watchdog that it opens, the trial is reset.
+    let words = "watchdog.open_timeout=60".to_owned();
+    let arguments = vec!["-device".to_owned(), "i6300esb".to_owned()];
+    let mut board =
+        Machine::with(&segment, 1, Settings { words, arguments, ..Settings::default() });
+    let mut config = board.card().read_file(Slot::A.partition(), "config.txt").expect("a slot");
+    config.extend(b"usb_max_current_enable=1\r\n");
+    board.card().write_file(Slot::A.partition(), "config.txt", &config);
     configure(&board, &segment, "bramble.watchdog=off");
-    reboots(&mut board, Slot::A, "applying the overlays and kernel arguments");
+    reboots(&mut board, Slot::A, "applying the boot settings");
     let console = board.boot();
     assert_eq!(board.slot(), Slot::B);
     assert!(console.says("disabled on the kernel command line"), "{}", console.tail());
     assert_eq!(console.problems(), Vec::<String>::new());
 
     board.cut_power();
+    let config = board.card().read_file(Slot::B.partition(), "config.txt").expect("a slot");
+    assert!(String::from_utf8_lossy(&config).contains("\nusb_max_current_enable=1\n"));
+
+    // This kernel boots, but cannot mount the partition with bramble.toml.
+    configure(&board, &segment, "module_blacklist=vfat");
+    reboots(&mut board, Slot::B, "applying the boot settings");
+    reboots(&mut board, Slot::A, "the file is unreadable with them");
+
     // The kernel cannot start PID 1 without its initramfs.
     configure(&board, &segment, "initcall_blacklist=populate_rootfs");
-    reboots(&mut board, Slot::B, "applying the overlays and kernel arguments");
+    reboots(&mut board, Slot::B, "applying the boot settings");
     reboots(&mut board, Slot::A, "Kernel panic");
     let console = board.start();
     console.wait_for("the trial boot failed and the previous ones are in use", BOOT);

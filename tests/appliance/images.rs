@@ -68,7 +68,7 @@ fn boots_to_a_ready_cluster_of_one(settings: Settings, processor: &str, partitio
 
 fn scales_its_frequency_and_reads_the_mailbox(observer: &Observer, node: &Node, model: Model) {
     let line = "cd /sys; grep -H . devices/system/cpu/cpufreq/policy0/scaling_* \
-                kernel/bramble_firmware/t*; cat /proc/meminfo";
+                kernel/bramble_firmware/t*; cat /proc/meminfo /proc/modules";
     let facts = ask(observer, node, line);
     println!("{facts}");
     // QEMU's firmware always reports 25 °C and no throttling.
@@ -80,6 +80,10 @@ fn scales_its_frequency_and_reads_the_mailbox(observer: &Observer, node: &Node, 
     for fact in expected {
         assert!(facts.lines().any(|line| line.ends_with(fact)), "{fact}: {facts}");
     }
+    // The newest module is listed first.
+    let modules = Vec::from_iter(facts.lines().filter(|line| line.contains(" Live ")));
+    assert!(modules.last().is_some_and(|line| line.starts_with("bcm2835_wdt ")), "{facts}");
+    assert!(!modules.iter().any(|line| line.starts_with("vc4 ")), "{facts}");
     let total = facts.lines().find_map(|line| line.strip_prefix("MemTotal:"));
     let kibibytes: u64 =
         total.and_then(|it| it.trim_end_matches("kB").trim().parse().ok()).unwrap();

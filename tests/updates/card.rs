@@ -120,7 +120,7 @@ fn content(bytes: &[u8]) -> Content {
 }
 
 /// A slot image, which is the same for slots a and b.
-fn slot_image(version: u64) -> Vec<u8> {
+pub(crate) fn slot_image(version: u64) -> Vec<u8> {
     let mut bytes = Cursor::new(vec![0; SLOT_BYTES as usize]);
     format_volume(&mut bytes, FormatVolumeOptions::new().volume_label(*b"BRAMBLE    "))
         .expect("a file system");

@@ -2,7 +2,8 @@
 
 use std::{
     fs,
-    io::{Cursor, Read},
+    io::{Cursor, Read, Seek, SeekFrom, Write},
+    os::unix::fs::FileExt,
 };
 
 use bramble_host::{
@@ -13,7 +14,7 @@ use bramble_tests::fake_firmware::Reset;
 use fatfs::{FileSystem, FsOptions};
 
 use crate::{
-    card::{Bench, SLOT_BYTES, SLOTS},
+    card::{Bench, SLOT_BYTES, SLOTS, slot_image},
     medium::{Loss, Power},
     suite::{Machine, Way},
 };
@@ -33,10 +34,12 @@ fn pid_1(
 ) -> Option<SettingsState> {
     let mut card = machine.card(power);
     let applied = BootSettings::of_slot(&mut card, slot).expect("a slot that boots is readable");
-    let state = check_settings(&mut card, slot, &applied, wanted).ok()?;
+    let mut wanted = wanted.clone();
+    wanted.keep_edits_of(&applied);
+    let state = check_settings(&mut card, slot, &applied, &wanted).ok()?;
     match state {
         SettingsState::Changed => {
-            begin_settings_trial(&mut card, slot, wanted, &mut || {}).ok()?;
+            begin_settings_trial(&mut card, slot, &wanted, &mut || {}).ok()?;
             machine.arm(power, slot.other()).ok()?;
         }
         SettingsState::OnTrial => commit_settings(&mut card, slot).ok()?,
@@ -63,6 +66,80 @@ fn file(machine: &Machine, slot: Slot, path: &str) -> Option<Vec<u8>> {
     let mut content = Vec::new();
     file_system.root_dir().open_file(path).ok()?.read_to_end(&mut content).unwrap();
     Some(content)
+}
+
+fn text(machine: &Machine, slot: Slot, path: &str) -> String {
+    String::from_utf8(file(machine, slot, path).unwrap()).unwrap()
+}
+
+/// Writes a slot image unchanged, as the installer of `db183701` does.
+fn overwrite(machine: &Machine, slot: Slot, bytes: &[u8]) {
+    let image = fs::File::options().write(true).open(&machine.image).unwrap();
+    image.write_all_at(bytes, SLOTS[usize::from(slot == Slot::B)]).unwrap();
+}
+
+/// A new card whose `config.txt` was edited on Windows.
+fn edited(bench: &Bench) -> Machine {
+    let (machine, mut bytes) = (Machine::new(bench, "card", Way::Mailbox), slot_image(1));
+    {
+        let file_system = FileSystem::new(Cursor::new(&mut bytes), FsOptions::new()).unwrap();
+        let mut config = file_system.root_dir().open_file("config.txt").unwrap();
+        config.seek(SeekFrom::End(0)).unwrap();
+        config.write_all(b"# f\xfcr USB\r\narm_freq=3000\r\nusb_max_current_enable=1").unwrap();
+    }
+    overwrite(&machine, Slot::A, &bytes);
+    machine
+}
+
+#[test]
+fn a_manual_edit_survives_changed_settings_and_updates() {
+    let (bench, power, none) = (Bench::new(), Power::steady(), BootSettings::default());
+    let machine = edited(&bench);
+    let counts = |slot| {
+        let config = text(&machine, slot, "config.txt");
+        ["usb_max_current_enable=1", "temp_limit=70", "arm_freq=3000"]
+            .map(|option| config.lines().filter(|line| *line == option).count())
+    };
+    assert_eq!(boot(&machine, Reset::Power, &none), SettingsState::Applied);
+    let mut wanted = none.clone();
+    wanted.add_option("temp_limit=70").unwrap();
+    apply(&machine, &wanted);
+    assert_eq!(counts(Slot::B), [1, 1, 1]);
+
+    machine.install(&power, Slot::B, &bench.update(2), &bench).expect("an update");
+    assert_eq!(counts(Slot::A), [1, 1, 0]);
+    machine.card(&power).commit(Slot::A).unwrap();
+    assert_eq!(boot(&machine, Reset::Power, &wanted), SettingsState::Applied);
+    apply(&machine, &none);
+    assert_eq!(counts(Slot::B), [1, 0, 0]);
+}
+
+#[test]
+fn every_written_slot_names_itself() {
+    let (bench, power) = (Bench::new(), Power::steady());
+    let machine = Machine::new(&bench, "card", Way::Mailbox);
+    machine.install(&power, Slot::A, &bench.update(2), &bench).expect("an update");
+    assert_eq!(text(&machine, Slot::B, "cmdline.txt"), "quiet version=2 bramble.slot=b\n");
+    machine.card(&power).commit(Slot::B).unwrap();
+    apply(&machine, &arguments("a"));
+    assert_eq!(text(&machine, Slot::A, "cmdline.txt"), "quiet version=2 bramble.slot=a\n");
+    assert_eq!(text(&machine, Slot::A, "custom-cmdline.txt"), "quiet version=2 a bramble.slot=a\n");
+}
+
+#[test]
+fn an_update_from_an_earlier_installer_boots_in_either_slot_and_falls_back() {
+    let (bench, power, none) = (Bench::new(), Power::steady(), BootSettings::default());
+    let machine = edited(&bench);
+    for (slot, version, lost) in [(Slot::B, 2, "usb_max_current_enable=1"), (Slot::A, 3, "")] {
+        overwrite(&machine, slot, &slot_image(version));
+        machine.arm(&power, slot).expect("a trial");
+        assert_eq!(machine.version(&machine.boot(Reset::Reboot)), version);
+        assert_eq!(pid_1(&machine, &power, slot, &none), Some(SettingsState::Applied));
+        let settings = |slot| BootSettings::of_slot(&mut machine.card(&power), slot).unwrap();
+        assert_eq!(settings(slot).lost_edits(&settings(slot.other())).concat(), lost);
+        assert_eq!(machine.version(&machine.boot(Reset::Watchdog)), version - 1);
+        machine.card(&power).commit(slot).unwrap();
+    }
 }
 
 #[test]

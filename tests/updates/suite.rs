@@ -225,6 +225,10 @@ fn every_raspberry_pi_rolls_back_or_refuses_the_trial() {
 
         let module = root.join("kernel/bramble_firmware");
         fs::create_dir_all(&module).expect("a directory");
+        fs::write(module.join("throttled"), "").unwrap();
+        let unanswered = choose_try_boot(&mut card, &sources);
+        assert!(!unanswered.is_available() && !unanswered.is_one_shot(), "{model}");
+
         fs::write(module.join("throttled"), "0\n").unwrap();
         choose_try_boot(&mut card, &sources).arm(&mut card, Slot::B).expect("a trial");
         assert_eq!(fs::read(module.join("reboot_flags")).unwrap(), b"1", "{model}");

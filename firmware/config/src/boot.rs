@@ -1,11 +1,13 @@
-//! Validates `[board] overlays` and `kernel_arguments`, which become lines of the boot firmware's
-//! files. A valid value cannot add a line or leave the overlay directory.
+//! Validates `[board] overlays`, `kernel_arguments` and `config_txt`, which become lines of the boot
+//! firmware's files. A valid value cannot add a line or leave the overlay directory.
 
 use serde::{Deserialize, Deserializer, de::Error};
 
 const OVERLAYS_MAX: usize = 16;
 /// The firmware truncates lines of `config.txt` after 98 characters.
 const OVERLAY_BYTES_MAX: usize = 80;
+const OPTIONS_MAX: usize = 16;
+const OPTION_BYTES_MAX: usize = 80;
 const ARGUMENT_BYTES_MAX: usize = 512;
 /// Kernel parameters that starting PID 1 or rolling back depends on.
 const RESERVED: [&str; 8] =
@@ -49,6 +51,23 @@ pub(super) fn kernel_arguments<'de, D: Deserializer<'de>>(
         Some(name) => Err(D::Error::custom(format!("the kernel argument {name} is reserved"))),
         None => Ok(arguments),
     }
+}
+
+/// Checks the syntax. The appliance knows which keys it allows.
+pub(super) fn config_txt<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    let options = strings(from)?;
+    let is_option = |line: &String| {
+        line.len() <= OPTION_BYTES_MAX
+            && line.contains('=')
+            && line.bytes().all(|byte| byte.is_ascii_graphic())
+    };
+    if options.len() > OPTIONS_MAX || !options.iter().all(is_option) {
+        return Err(D::Error::custom(format!(
+            "invalid config.txt options: expected up to {OPTIONS_MAX} of the form KEY=VALUE, each \
+             of at most {OPTION_BYTES_MAX} characters without spaces"
+        )));
+    }
+    Ok(options)
 }
 
 fn strings<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
@@ -96,6 +115,8 @@ mod tests {
             (&many, "too many overlays"),
             (r#"kernel_arguments = ["a\nb"]"#, "invalid kernel arguments"),
             (&long, "at most 512"),
+            (r#"config_txt = ["a=1\nkernel=other.img"]"#, "invalid config.txt options"),
+            ("config_txt = 'usb_max_current_enable'", "KEY=VALUE"),
             ("kernel_arguments = ['quiet panic=0']", "panic is reserved"),
             ("kernel_arguments = ['bramble.slot=a']", "bramble.slot is reserved"),
         ] {

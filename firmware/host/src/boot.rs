@@ -3,9 +3,11 @@
 //! [`run`] lists the phases. Each does one thing and reports its findings. No failure aborts the
 //! boot: a node without its disk still joins its cluster.
 
+mod bootloader;
 mod cgroups;
 mod configuration;
 mod console;
+mod graphics;
 mod mounts;
 mod report;
 mod settings;
@@ -15,6 +17,7 @@ use std::time::Duration;
 use bramble_cluster::chain;
 
 pub use self::configuration::imagers_script;
+pub use self::graphics::apply_graphics;
 pub(crate) use self::mounts::mount_one;
 pub use self::report::{Phase, Report, ReportError};
 pub use self::settings::{Requested, apply_settings};
@@ -115,6 +118,12 @@ fn load_modules(places: &Places, findings: &mut Findings) -> (Modules, Coldplug)
         );
         return (Modules::none(places), coldplug);
     };
+    // The boot firmware may have started the timer, which lasts 16 s until this driver extends it.
+    let board = profile::of_this_board(&places.sources);
+    if let Some(watchdog) = board.and_then(|board| board.watchdog.as_ref()) {
+        // If the board has the device, coldplug tries again and reports a failure.
+        let _ = modules.load(&watchdog.driver);
+    }
     let list = std::fs::read_to_string(places.image.join(BOOT_MODULES)).unwrap_or_default();
     std::thread::scope(|scope| {
         // Load in parallel, because the kernel's signature check dominates the time.
@@ -150,7 +159,16 @@ fn show_booting(places: &Places, modules: &Modules) {
 }
 
 fn arm_watchdog(places: &Places, findings: &mut Findings) -> Option<Watchdog> {
-    if places.command_line().iter().any(|word| word == "bramble.watchdog=off") {
+    let words = places.command_line();
+    if words.iter().any(|word| word == "bramble.watchdog=off") {
+        // Boot firmware that starts the watchdog passes `watchdog.open_timeout`, after which the
+        // kernel stops feeding it. Otherwise it stays closed, because opening it resets QEMU's Pi.
+        // With the short timeout, a watchdog that cannot be stopped fails the settings' trial.
+        if words.iter().any(|word| word.starts_with("watchdog."))
+            && let Ok(watchdog) = Watchdog::open(&places.dev, TIMEOUT)
+        {
+            watchdog.disarm();
+        }
         findings.note("disabled on the kernel command line");
         return None;
     }
@@ -170,6 +188,7 @@ fn arm_watchdog(places: &Places, findings: &mut Findings) -> Option<Watchdog> {
 /// Returns whether this is a trial boot. If the slot has used up its attempt, reboots into the old
 /// slot.
 fn know_slot(places: &Places, disk: Option<&Disk>, findings: &mut Findings) -> bool {
+    findings.problems.extend(bootloader::problems(places));
     let (Some(slot), Some(disk)) = (Slot::running(places), disk) else { return false };
     let mut card = match Card::open(disk.device()) {
         Ok(card) => card,
@@ -251,6 +270,21 @@ fn milliseconds(time: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_disabled_watchdog_is_stopped_if_the_firmware_started_it() {
+        let root = tempfile::tempdir().unwrap();
+        let sources = crate::Sources { proc: root.path().to_owned(), sys: root.path().to_owned() };
+        let places = Places { sources, dev: root.path().to_owned(), ..Places::default() };
+        let device = root.path().join("watchdog");
+        for (firmware, written) in [("", ""), ("watchdog.open_timeout=60", "\0V")] {
+            let line = format!("{firmware} bramble.watchdog=off");
+            std::fs::write(root.path().join("cmdline"), line).unwrap();
+            std::fs::write(&device, "").unwrap();
+            assert!(arm_watchdog(&places, &mut Findings::default()).is_none());
+            assert_eq!(std::fs::read_to_string(&device).unwrap(), written);
+        }
+    }
 
     #[test]
     fn a_phase_is_reported_with_its_findings() {

@@ -108,6 +108,12 @@ impl Mailbox {
         read(&self.module.join("temperature"), |text| text.parse().ok())
     }
 
+    /// Whether the firmware answers a request. The attributes exist even if it cannot, as when the
+    /// kernel's DMA memory is outside the firmware's reach.
+    pub fn responds(&self) -> bool {
+        self.throttled().is_ok() || self.temperature().is_ok()
+    }
+
     /// Makes the next reboot, and only that one, start the other slot.
     pub fn try_other_slot_once(&self) -> Result<(), MailboxError> {
         let path = self.module.join("reboot_flags");

@@ -44,6 +44,8 @@ const PARAMETERS: &[(&str, &str)] = &[
     // but implements only for other chips, so that WPA2/WPA3 networks could not be joined.
     ("brcmfmac", "roamoff=1 feature_disable=0x2282000"),
 ];
+/// Loaded only by name, never because its device is present.
+pub(crate) const DISPLAY_DRIVER: &str = "vc4";
 /// The kernel's module loading helper: a link to this binary.
 const MODPROBE: &str = "/sbin/modprobe";
 /// The size limit of an index file. Debian's full index has 2 MiB.
@@ -132,7 +134,8 @@ impl Modules {
     /// Loads the drivers that match a modalias, if any.
     fn load_for(&self, modalias: &str) -> Result<usize, LoadError> {
         let mut loaded = 0;
-        for name in self.index.matching(modalias) {
+        for name in self.index.matching(modalias).into_iter().filter(|name| name != DISPLAY_DRIVER)
+        {
             loaded += self.load_with_needs(&name)?;
         }
         Ok(loaded)

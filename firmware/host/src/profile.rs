@@ -36,6 +36,16 @@ pub struct Profile {
     /// Its LEDs.
     #[serde(default)]
     pub leds: Leds,
+    /// Its watchdog.
+    #[serde(default)]
+    pub watchdog: Option<WatchdogProfile>,
+}
+
+/// A board's hardware watchdog.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct WatchdogProfile {
+    /// The kernel module.
+    pub driver: String,
 }
 
 /// LED names in `/sys/class/leds`.
@@ -114,6 +124,7 @@ mod tests {
             compatible: vec![compatible.to_owned()],
             soc: None,
             leds: Leds::default(),
+            watchdog: None,
         };
         let profiles = [profile("any", "brcm,bcm2711"), profile("Pi 4", "raspberrypi,4-model-b")];
         let proc = tempfile::tempdir().unwrap();

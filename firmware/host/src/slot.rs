@@ -58,6 +58,12 @@ impl Slot {
         })
     }
 
+    /// `command_line` as the content of this slot's `cmdline.txt`, naming this slot and no other.
+    pub fn label(self, command_line: &str) -> String {
+        let words = command_line.split_ascii_whitespace().filter(|word| !word.starts_with(WORD));
+        format!("{} {WORD}{self}\n", Vec::from_iter(words).join(" "))
+    }
+
     fn parse(letter: &str) -> Option<Self> {
         match letter {
             "a" => Some(Self::A),
@@ -102,6 +108,14 @@ mod tests {
         assert_eq!(Slot::running(&by_words), Some(Slot::A));
         let (_root, garbled) = places("bramble.slot=c", Some(&[3]));
         assert_eq!(Slot::running(&garbled), None);
+    }
+
+    #[test]
+    fn a_labelled_slot_is_known_when_the_firmware_reports_partition_zero() {
+        let line = Slot::B.label("quiet bramble.slot=a panic=10\r\n");
+        assert_eq!(line, "quiet panic=10 bramble.slot=b\n");
+        let (_root, old_eeprom) = places(&line, Some(&[0; 4]));
+        assert_eq!(Slot::running(&old_eeprom), Some(Slot::B));
     }
 
     #[test]

@@ -9,8 +9,8 @@
 //! - **default**: the slot that the firmware normally boots.
 //! - **trial**: any boot of the non-default slot, so it needs no record. It is committed once
 //!   healthy, or rolled back by a reboot.
-//! - **boot settings**: the administrator's overlays and kernel arguments, [`BootSettings`]. A
-//!   change is tried in a copy of the running slot, and an update inherits them.
+//! - **boot settings**: the administrator's overlays, kernel arguments and `config.txt` options,
+//!   [`BootSettings`]. A change is tried in a copy of the running slot, and an update inherits them.
 //! - **counter**: increases with each published update. A node rejects a lower one.
 //!
 //! # Invariants
@@ -23,6 +23,7 @@ mod attempts;
 mod autoboot;
 mod boot_settings;
 mod card;
+mod config_txt;
 mod disk;
 mod install;
 mod ledger;

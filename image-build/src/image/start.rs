@@ -9,8 +9,7 @@ const LABEL: &str = "BRAMBLE";
 const ID: u32 = 0xb4a4_b1e0;
 const MEBIBYTES: usize = 64;
 
-const CONFIG: &str =
-    "# This file is not used. Set overlays and kernel_arguments in bramble.toml instead.\r\n";
+const CONFIG: &str = "# This file is not used. See README.txt, and [board] in bramble.toml.\r\n";
 
 /// The template, which `bramble card --reset` also writes.
 const SETTINGS: &str = include_str!("../../../firmware/config/src/bramble.toml");

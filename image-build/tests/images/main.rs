@@ -119,6 +119,9 @@ mod tests {
             for name in named("dtb") {
                 let tree = built.file(SLOT_A, &format!("{name}.dtb"));
                 assert_eq!(tree[..4], [0xd0, 0x0d, 0xfe, 0xed], "{file}: {name}");
+                let is_in_tree =
+                    |it: &String| String::from_utf8_lossy(&tree).contains(&format!("{it}\0"));
+                assert!(named("compatible").iter().any(is_in_tree), "{file} does not match {name}");
             }
         }
         let boot = String::from_utf8(initramfs.file("etc/bramble/boot.modules").to_vec()).unwrap();
@@ -134,7 +137,14 @@ mod tests {
     fn slots_are_alike(built: &Built) {
         let names = built.names(SLOT_A);
         assert_eq!(names, built.names(SLOT_B));
-        for name in names {
+        // Earlier releases write an update to either slot unchanged, so it must name neither.
+        let line = String::from_utf8(built.slot_file("cmdline.txt")).unwrap();
+        assert!(!line.contains("bramble.slot"), "{line}");
+        for (slot, letter) in [(SLOT_A, 'a'), (SLOT_B, 'b')] {
+            let expected = format!("{} bramble.slot={letter}\n", line.trim());
+            assert_eq!(built.file(slot, "cmdline.txt"), expected.as_bytes());
+        }
+        for name in names.into_iter().filter(|name| name != "cmdline.txt") {
             assert!(built.file(SLOT_A, &name) == built.file(SLOT_B, &name), "{name}");
             assert!(built.file(SLOT_A, &name) == built.slot_file(&name), "{name}");
         }

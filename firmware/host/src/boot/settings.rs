@@ -1,4 +1,4 @@
-//! Applies `[board] overlays` and `kernel_arguments`, with a reboot if they have changed.
+//! Applies `[board] overlays`, `kernel_arguments` and `config_txt`, with a reboot if they have changed.
 
 use std::{error::Error, fs, thread, time::Duration};
 
@@ -17,7 +17,9 @@ use crate::{
 /// How long the kernel must run with new settings before they are committed. A later boot needs
 /// less time than this to replace them.
 const TRIAL_SECONDS: u32 = 30;
-const SUBJECT: &str = "the overlays and kernel arguments in bramble.toml are not applied";
+const SUBJECT: &str = "the boot settings in bramble.toml are not applied";
+/// The least time for an OS update to become healthy, in seconds.
+const OS_TRIAL_SECONDS_MIN: u64 = 60;
 
 /// The boot settings in `bramble.toml`, already checked for valid syntax.
 #[derive(Debug, Clone, Copy)]
@@ -26,14 +28,18 @@ pub struct Requested<'a> {
     pub overlays: &'a [String],
     /// Additions to the kernel command line.
     pub kernel_arguments: &'a [String],
+    /// `KEY=VALUE` options of the boot firmware.
+    pub config_txt: &'a [String],
 }
 
 /// Brings the boot settings in line with `requested`, and adds any failure to the report. May
 /// reboot, so PID 1 must call it before the daemon starts. `feed` feeds the watchdog.
+///
+/// `requested` is `None` if the file is unreadable, which keeps the committed settings.
 pub fn apply_settings(
     places: &Places,
     report: &mut Report,
-    requested: Requested<'_>,
+    requested: Option<Requested<'_>>,
     feed: &mut dyn FnMut(),
 ) {
     if let Err(error) = reconcile(places, report, requested, feed) {
@@ -44,30 +50,39 @@ pub fn apply_settings(
 fn reconcile(
     places: &Places,
     report: &mut Report,
-    requested: Requested<'_>,
+    requested: Option<Requested<'_>>,
     feed: &mut dyn FnMut(),
 ) -> Result<(), Box<dyn Error>> {
-    let is_empty = requested.overlays.is_empty() && requested.kernel_arguments.is_empty();
+    let is_empty = requested.is_none_or(|it| {
+        it.overlays.is_empty() && it.kernel_arguments.is_empty() && it.config_txt.is_empty()
+    });
     let card = report.disk.as_deref().and_then(|disk| Card::open(disk).ok());
     let (Some(slot), Some(mut card)) = (report.slot, card) else {
         return if is_empty { Ok(()) } else { Err("the boot slot is unknown".into()) };
     };
-    let mut wanted = BootSettings::with_kernel_arguments(requested.kernel_arguments);
     let shipped = BootSettings::shipped_overlays(&mut card, slot)?;
-    let soc = profile::of_this_board(&places.sources).and_then(|board| board.soc.as_deref());
-    for overlay in requested.overlays {
-        let added = wanted.add_overlay(overlay, &places.card, &shipped, soc == Some("bcm2712"));
-        report.problems.extend(added.err());
-    }
     let applied = BootSettings::of_slot(&mut card, slot)?;
+    let mut wanted = match requested {
+        Some(requested) => resolve(places, requested, &shipped, &mut report.problems),
+        None => applied.clone(),
+    };
+    wanted.keep_edits_of(&applied);
+    if report.is_trial {
+        report.problems.extend(lost_edits(&mut card, slot, &applied));
+    }
     match check_settings(&mut card, slot, &applied, &wanted)? {
         SettingsState::Applied => Ok(()),
         SettingsState::Changed => {
             ensure_changeable(places, report, &mut card)?;
             start_trial(places, &mut card, slot, &wanted, feed)
         }
+        // Once committed, settings that hide the file could never be changed again.
+        SettingsState::OnTrial if requested.is_none() => {
+            say(&format!("problem: {SUBJECT}: the file is unreadable with them"));
+            reboot(places)
+        }
         SettingsState::OnTrial => {
-            say(&format!("testing the new overlays and kernel arguments for {TRIAL_SECONDS} s"));
+            say(&format!("testing the new boot settings for {TRIAL_SECONDS} s"));
             if let Err(error) = finish_trial(places, report, &mut card, slot, feed) {
                 say(&format!("problem: {SUBJECT}: {}", chain(error.as_ref())));
                 reboot(places);
@@ -82,6 +97,55 @@ fn reconcile(
     }
 }
 
+/// The requested settings that this board can use. Each of the others becomes a health warning.
+fn resolve(
+    places: &Places,
+    requested: Requested<'_>,
+    shipped: &[String],
+    problems: &mut Vec<String>,
+) -> BootSettings {
+    let soc = profile::of_this_board(&places.sources).and_then(|board| board.soc.as_deref());
+    let is_pi_5 = soc == Some("bcm2712");
+    let mut arguments = Vec::new();
+    for word in requested.kernel_arguments.iter().flat_map(|line| line.split_whitespace()) {
+        match delayed_harm(word, is_pi_5) {
+            Some(harm) => problems.push(format!("[board] kernel_arguments: ignoring {harm}")),
+            None => arguments.push(word.to_owned()),
+        }
+    }
+    let mut wanted = BootSettings::with_kernel_arguments(&arguments);
+    for overlay in requested.overlays {
+        problems.extend(wanted.add_overlay(overlay, &places.card, shipped, is_pi_5).err());
+    }
+    problems.extend(requested.config_txt.iter().filter_map(|line| wanted.add_option(line).err()));
+    wanted
+}
+
+/// Describes a kernel argument that could pass its trial and break updates later.
+fn delayed_harm(argument: &str, is_pi_5: bool) -> Option<String> {
+    let is_short = |seconds: &str| seconds.parse::<u64>().is_ok_and(|it| it < OS_TRIAL_SECONDS_MIN);
+    let harm = if is_pi_5 && argument.starts_with("cma=") && !argument.contains('@') {
+        "a Pi 5's firmware can reach only the first GiB; use cma=SIZE@0-1G".to_owned()
+    } else if argument.strip_prefix("bramble.trial=").is_some_and(is_short) {
+        format!("OS updates need at least {OS_TRIAL_SECONDS_MIN} seconds")
+    } else if argument.replace('/', ".").starts_with("sysctl.kernel.panic=") {
+        "a rollback depends on the reboot after a panic".to_owned()
+    } else {
+        return None;
+    };
+    Some(format!("`{argument}`: {harm}"))
+}
+
+/// A health warning if an earlier release installed this one without the edits of its `config.txt`.
+fn lost_edits(card: &mut Card, running: Slot, applied: &BootSettings) -> Option<String> {
+    let previous = BootSettings::of_slot(card, running.other()).ok()?;
+    let lost = applied.lost_edits(&previous).join(", ");
+    let drive = running.to_string().to_uppercase();
+    (!lost.is_empty()).then(|| {
+        format!("the update did not keep {lost}: edit config.txt on BRAMBLE-{drive} again")
+    })
+}
+
 /// Settings are committed only if a boot with them can still change them.
 fn ensure_changeable(
     places: &Places,
@@ -93,7 +157,7 @@ fn ensure_changeable(
     } else if choose_try_boot(card, &places.sources).is_one_shot() {
         Ok(())
     } else {
-        Err("this board's firmware cannot roll back a failed boot")
+        Err("this board's firmware does not respond, or cannot roll back a failed boot")
     }
 }
 
@@ -104,7 +168,7 @@ fn start_trial(
     wanted: &BootSettings,
     feed: &mut dyn FnMut(),
 ) -> Result<(), Box<dyn Error>> {
-    say("applying the overlays and kernel arguments; the board will reboot");
+    say("applying the boot settings; the board will reboot");
     // The copy overwrites a staged update, and must not be mistaken for it.
     let before = Ledger::read(&places.bramble());
     let mut ledger = before.clone();
@@ -134,6 +198,8 @@ fn finish_trial(
         feed();
         thread::sleep(Duration::from_secs(1));
     }
+    // A driver that started in the meantime may have broken the mailbox.
+    ensure_changeable(places, report, card)?;
     commit_settings(card, running)?;
     report.is_trial = false;
     Ok(())
@@ -142,4 +208,41 @@ fn finish_trial(
 fn reboot(places: &Places) -> ! {
     power::settle(places);
     power::reboot()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Sources;
+
+    fn resolved(model: &str, arguments: &str) -> (BootSettings, Vec<String>) {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("device-tree")).unwrap();
+        fs::write(root.path().join("device-tree/compatible"), model).unwrap();
+        let sources = Sources { proc: root.path().to_owned(), ..Sources::default() };
+        let (places, mut problems) = (Places { sources, ..Places::default() }, Vec::new());
+        let kernel_arguments = &[arguments.to_owned()];
+        let requested = Requested { overlays: &[], kernel_arguments, config_txt: &[] };
+        (resolve(&places, requested, &[], &mut problems), problems)
+    }
+
+    #[test]
+    fn a_harmful_argument_is_named_and_the_others_are_kept() {
+        for word in ["cma=256M", "bramble.trial=5", "sysctl.kernel/panic=0"] {
+            let (settings, problems) = resolved("raspberrypi,5-model-b", &format!("a {word} b"));
+            assert_eq!(settings, BootSettings::with_kernel_arguments(&["a b".to_owned()]));
+            assert!(matches!(&problems[..], [one] if one.contains(word)), "{problems:?}");
+        }
+    }
+
+    #[test]
+    fn their_harmless_forms_are_accepted() {
+        for (model, line) in [
+            ("raspberrypi,4-model-b", "cma=256M"),
+            ("raspberrypi,5-model-b", "cma=256M@0-1G bramble.trial=900"),
+        ] {
+            let expected = BootSettings::with_kernel_arguments(&[line.to_owned()]);
+            assert_eq!(resolved(model, line), (expected, Vec::new()));
+        }
+    }
 }

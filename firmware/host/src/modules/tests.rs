@@ -109,3 +109,17 @@ fn a_loaded_module_is_not_loaded_again() {
     let failures = Vec::from_iter(coldplug.take_failures());
     assert!(matches!(&failures[..], [it] if it.contains("kernel module mii")), "{failures:?}");
 }
+
+#[test]
+fn the_display_driver_is_loaded_only_by_name() {
+    let root = tempfile::tempdir().unwrap();
+    let sources = Sources { sys: root.path().to_owned(), proc: root.path().to_owned() };
+    let places = Places { sources, modules: root.path().to_owned(), ..Places::default() };
+    let index =
+        Index::parse("vc4.ko:\nv3d.ko:\n", "alias of:Ngpu* vc4\nalias of:Nv3d* v3d\n", "", "");
+    let modules = Modules { index, ..Modules::none(&places) };
+    assert_eq!(modules.load_for("of:NgpuT").unwrap(), 0);
+    // The files are missing, so each attempt to load one fails.
+    assert!(matches!(modules.load_for("of:Nv3dT"), Err(LoadError::Refused { .. })));
+    assert!(matches!(modules.load(DISPLAY_DRIVER), Err(LoadError::Refused { .. })));
+}

@@ -1,8 +1,8 @@
-//! The administrator's overlays and kernel arguments, and their files in a slot.
+//! The administrator's overlays, kernel arguments and `config.txt` options, and their files in a slot.
 //!
 //! The running release writes these files into the slot of the next one, so they are a stored
 //! format: a section at the end of `config.txt`, `custom-cmdline.txt`, `overlays/custom-*.dtbo`,
-//! and `custom.json`, which records the settings.
+//! and `custom.json`, which records the settings. `cmdline.txt` gets the name of its slot.
 
 use std::{
     collections::BTreeMap,
@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     card::Card,
+    config_txt,
     slot_files::{self, Root},
 };
 use crate::slot::Slot;
@@ -24,6 +25,8 @@ const RECORD: &str = "custom.json";
 const COMMAND_LINE: &str = "custom-cmdline.txt";
 /// Starts the section of `config.txt`.
 const MARKER: &str = "\n# Settings from bramble.toml\n";
+/// Starts the manual edits that were carried over, before that section.
+const EDITS_MARKER: &str = "\n# Manual edits\n";
 /// The directory of overlays, in a slot and on the settings partition.
 const OVERLAYS: &str = "overlays";
 /// Keeps the administrator's overlay files apart from the release's.
@@ -40,6 +43,11 @@ pub struct BootSettings {
     /// The values of `dtoverlay=` lines.
     overlays: Vec<String>,
     kernel_arguments: Vec<String>,
+    /// `KEY=VALUE` lines from `bramble.toml`.
+    options: Vec<String>,
+    /// Options that were written directly into `config.txt`, each with its filters.
+    #[serde(skip)]
+    edits: Vec<String>,
     /// The administrator's overlay files, by name.
     #[serde(skip)]
     files: BTreeMap<String, Vec<u8>>,
@@ -49,10 +57,10 @@ pub struct BootSettings {
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
     /// Reading failed.
-    #[error("failed to read the overlays and kernel arguments of slot {0}")]
+    #[error("failed to read the boot settings of slot {0}")]
     Read(Slot, #[source] io::Error),
     /// Writing failed.
-    #[error("failed to write the overlays and kernel arguments to slot {0}")]
+    #[error("failed to write the boot settings to slot {0}")]
     Write(Slot, #[source] io::Error),
 }
 
@@ -93,6 +101,24 @@ impl BootSettings {
         Ok(())
     }
 
+    /// Adds the `config.txt` option `KEY=VALUE`. Returns a health warning if it is not allowed.
+    pub fn add_option(&mut self, line: &str) -> Result<(), String> {
+        let invalid = |cause| format!("[board] config_txt: ignoring `{line}`: {cause}");
+        self.options.push(config_txt::option(line).map_err(invalid)?);
+        Ok(())
+    }
+
+    /// Adopts the manual edits of `applied`, which `bramble.toml` does not control.
+    pub fn keep_edits_of(&mut self, applied: &Self) {
+        self.edits.clone_from(&applied.edits);
+    }
+
+    /// The options that were added manually to `previous`, and that these settings lack.
+    pub fn lost_edits<'a>(&self, previous: &'a Self) -> Vec<&'a str> {
+        let lost = previous.edits.iter().filter(|edit| !self.edits.contains(edit));
+        lost.filter_map(|edit| edit.lines().next_back()).collect()
+    }
+
     /// The names of the overlays that the release in `slot` ships.
     pub fn shipped_overlays(card: &mut Card, slot: Slot) -> Result<Vec<String>, SettingsError> {
         let files = slot_files::inspect(card, slot, |root| slot_files::list(root, OVERLAYS));
@@ -104,8 +130,12 @@ impl BootSettings {
     /// Reads the settings that `slot` boots with.
     pub fn of_slot(card: &mut Card, slot: Slot) -> Result<Self, SettingsError> {
         let settings = slot_files::inspect(card, slot, |root| {
-            let Some(record) = slot_files::read(root, RECORD)? else { return Ok(Self::default()) };
-            let mut settings: Self = serde_json::from_slice(&record)?;
+            let mut settings = match slot_files::read(root, RECORD)? {
+                Some(record) => serde_json::from_slice(&record)?,
+                None => Self::default(),
+            };
+            let config = text(root, "config.txt")?;
+            settings.edits = config_txt::manual_edits(&config, MARKER.trim(), &settings.options);
             for name in custom_files(root)? {
                 let content = slot_files::read(root, &format!("{OVERLAYS}/{name}"))?;
                 settings.files.insert(name, content.unwrap_or_default());
@@ -117,7 +147,7 @@ impl BootSettings {
 
     /// Replaces the settings of `slot`, which must be neither running nor the default.
     pub(super) fn write(&self, card: &mut Card, slot: Slot) -> Result<(), SettingsError> {
-        slot_files::change(card, slot, |root| self.write_files(root))
+        slot_files::change(card, slot, |root| self.write_files(root, slot))
             .map_err(|error| SettingsError::Write(slot, error))
     }
 
@@ -140,24 +170,40 @@ impl BootSettings {
         let overlays = self.overlays.iter().map(|overlay| format!("dtoverlay={overlay}\n"));
         let command_line =
             (!self.kernel_arguments.is_empty()).then(|| format!("cmdline={COMMAND_LINE}\n"));
-        format!("{MARKER}[all]\n{}", overlays.chain(command_line).collect::<String>())
+        let options = self.options.iter().map(|option| format!("{option}\n"));
+        format!("{MARKER}[all]\n{}", String::from_iter(options.chain(overlays).chain(command_line)))
     }
 
-    fn write_files(&self, root: &Root<'_, '_, '_>) -> io::Result<()> {
+    /// `config` with these settings in place of any earlier ones.
+    fn config_txt(&self, config: &str) -> String {
+        let end = [EDITS_MARKER, MARKER].into_iter().filter_map(|it| config.find(it)).min();
+        let shipped = config[..end.unwrap_or(config.len())].split_inclusive('\n');
+        let mut config: String = shipped.filter(|line| config_txt::option(line).is_err()).collect();
+        if !self.edits.is_empty() {
+            config.push_str(EDITS_MARKER);
+            config.push_str(&self.edits.concat());
+        }
+        if !self.is_empty() {
+            config.push_str(&self.section());
+        }
+        config
+    }
+
+    fn write_files(&self, root: &Root<'_, '_, '_>, slot: Slot) -> io::Result<()> {
         for name in custom_files(root)? {
             slot_files::remove(root, &format!("{OVERLAYS}/{name}"))?;
         }
         slot_files::remove(root, COMMAND_LINE)?;
         slot_files::remove(root, RECORD)?;
-        let config = text(root, "config.txt")?;
-        let shipped = config.split(MARKER).next().unwrap_or_default();
+        let (config, base) = (text(root, "config.txt")?, text(root, "cmdline.txt")?);
+        slot_files::write(root, "config.txt", self.config_txt(&config).as_bytes())?;
+        slot_files::write(root, "cmdline.txt", slot.label(&base).as_bytes())?;
         if self.is_empty() {
-            return slot_files::write(root, "config.txt", shipped.as_bytes());
+            return Ok(());
         }
-        slot_files::write(root, "config.txt", format!("{shipped}{}", self.section()).as_bytes())?;
         if !self.kernel_arguments.is_empty() {
-            let (base, added) = (text(root, "cmdline.txt")?, self.kernel_arguments.join(" "));
-            slot_files::write(root, COMMAND_LINE, format!("{} {added}\n", base.trim()).as_bytes())?;
+            let line = slot.label(&format!("{base} {}", self.kernel_arguments.join(" ")));
+            slot_files::write(root, COMMAND_LINE, line.as_bytes())?;
         }
         for (name, content) in &self.files {
             root.create_dir(OVERLAYS)?;
@@ -176,7 +222,8 @@ fn custom_files(root: &Root<'_, '_, '_>) -> io::Result<Vec<String>> {
 fn text(root: &Root<'_, '_, '_>, path: &str) -> io::Result<String> {
     let content = slot_files::read(root, path)?;
     let content = content.ok_or_else(|| io::Error::other(format!("{path} is missing")))?;
-    String::from_utf8(content).map_err(io::Error::other)
+    // An editor may have changed the encoding and the line endings.
+    Ok(String::from_utf8_lossy(&content).replace("\r\n", "\n"))
 }
 
 /// Reads a compiled overlay; `None` if the file does not exist.

@@ -146,10 +146,7 @@ pub fn install(
     if read != header.slot.sha256 {
         return Err(InstallError::ReadBack(slot));
     }
-    let settings = BootSettings::of_slot(card, slot.other())?;
-    if !settings.is_empty() {
-        settings.write(card, slot)?;
-    }
+    BootSettings::of_slot(card, slot.other())?.write(card, slot)?;
     Ok(Installed { slot, header, written })
 }
 

@@ -38,7 +38,7 @@ pub enum ArmError {
     /// The board could not roll back from the trial.
     #[error(
         "refusing a trial boot that could not be rolled back: the kernel module bramble_firmware \
-         is not loaded"
+         is not loaded, or the firmware does not respond"
     )]
     Unavailable,
 }
@@ -193,11 +193,10 @@ impl RebootFlag for EmulatorFlag {
 
 /// Chooses how this board starts a trial boot.
 pub fn choose_try_boot(card: &mut Card, sources: &Sources) -> Box<dyn TryBoot> {
-    // Raspberry Pi's own kernel passes the reboot argument to the firmware.
-    if mailbox::vendor_attribute(sources).is_some() {
-        return Box::new(KernelTryBoot);
-    }
     match Mailbox::open(sources) {
+        Ok(mailbox) if !mailbox.responds() => Box::new(NoTryBoot),
+        // Raspberry Pi's own kernel passes the reboot argument to the firmware.
+        Ok(_) if mailbox::vendor_attribute(sources).is_some() => Box::new(KernelTryBoot),
         Ok(mailbox) => Box::new(FlagTryBoot(mailbox)),
         Err(_) if mailbox::is_raspberry_pi(sources) => Box::new(NoTryBoot),
         Err(_) if EmulatorFlag::is_offered(card) => Box::new(FlagTryBoot(EmulatorFlag)),

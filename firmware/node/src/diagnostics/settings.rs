@@ -12,6 +12,8 @@ pub(super) fn allowed(config: &Config) -> BTreeMap<String, String> {
     let hidden = |is_set: bool| list(is_set.then_some(REDACTED));
     let mut settings = vec![
         ("api.listen", list(config.api.listen)),
+        ("board.config_txt", list(&board.config_txt)),
+        ("board.graphics", list(board.graphics)),
         ("board.hostname", list(&board.hostname)),
         ("board.interfaces", list(&board.interfaces)),
         ("board.kernel_arguments", list(&board.kernel_arguments)),
