@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::{
-    Order, firmware, image, keys,
+    Order, firmware, image, index, keys,
     kind::Kind,
     release::{self, imager},
     update::UpdateFile,
@@ -24,6 +24,9 @@ pub(crate) struct Flashable {
     /// Base URL at which Imager finds the image (default: the output directory)
     #[arg(long, value_name = "URL")]
     url: Option<String>,
+    /// URL of the update index that nodes check (default: none)
+    #[arg(long, value_name = "URL", value_parser = index::parse_channel)]
+    channel: Option<String>,
     /// Use this static binary instead of building the firmware
     #[arg(long, value_name = "BINARY")]
     firmware: Option<PathBuf>,
@@ -56,9 +59,11 @@ impl Flashable {
             profile: self.profile,
             version: version.to_owned(),
             trust: keys::PUBLIC.map(|name| self.keys.join(name)).into(),
+            channel: self.channel,
             sign: Some(key.clone()),
         })?;
-        UpdateFile::of_slot(slot, board, version, key, update.clone())?.run()?;
+        UpdateFile::of_slot(slot, board, version, key.clone(), update.clone())?.run()?;
+        index::write(std::slice::from_ref(&update), &index::changelog(version)?, &key)?;
         imager::write(&card, self.url.as_deref(), version, made_at)?;
 
         let manifest = self.out.join(imager::MANIFEST);

@@ -5,6 +5,7 @@
 //! - `cargo image --board rpi --out bramble.img.zst` builds an SD card image.
 //! - `cargo image lock` updates the list of Debian packages in images.
 //! - `cargo update-keys` generates signing keys, and `cargo update-file` creates an OS update.
+//! - `cargo update-index` lists OS updates in the index that nodes check.
 //! - `cargo release` builds all release artifacts, and `cargo sign-release` signs them separately.
 //!
 //! Images are reproducible and need neither root nor loop devices. First, [`packages`] are fetched
@@ -25,6 +26,7 @@ mod firmware;
 mod flashable;
 mod hardware;
 mod image;
+mod index;
 mod initramfs;
 mod keys;
 mod kind;
@@ -75,6 +77,8 @@ enum Verb {
     UpdateKeys(keys::UpdateKeys),
     /// Create a signed OS update from a slot image
     UpdateFile(update::UpdateFile),
+    /// Create the signed index of OS updates, in their directory
+    UpdateIndex(index::UpdateIndex),
     /// Build all release artifacts
     Release(release::Release),
     /// Sign the output of `cargo release --public-keys` and create its OS updates
@@ -139,6 +143,9 @@ struct Order {
     /// Minisign public key to trust for OS updates (repeatable)
     #[arg(long, value_name = "PUB")]
     trust: Vec<PathBuf>,
+    /// URL of the update index that nodes check (default: none)
+    #[arg(long, value_name = "URL", value_parser = index::parse_channel)]
+    channel: Option<String>,
     /// Sign the output with this private key, writing FILE.minisig
     #[arg(long, value_name = "KEY", conflicts_with = "raw")]
     sign: Option<PathBuf>,
@@ -163,6 +170,7 @@ fn main() -> Result<()> {
         Verb::Image(arguments) => image(*arguments),
         Verb::UpdateKeys(order) => order.run(),
         Verb::UpdateFile(order) => order.run(),
+        Verb::UpdateIndex(order) => order.run(),
         Verb::Flashable(order) => order.run(),
         Verb::SignRelease(order) => order.run(),
         Verb::Release(order) => order.run(),

@@ -19,7 +19,7 @@ use jiff::Timestamp;
 use crate::{
     Order,
     firmware::{self, CARD, WHOLE},
-    image, keys,
+    image, index, keys,
     kind::Kind,
     output,
 };
@@ -42,6 +42,9 @@ pub(crate) struct Release {
     /// Base URL for downloads (default: the output directory)
     #[arg(long, value_name = "URL")]
     url: Option<String>,
+    /// URL of the update index that nodes check (default: none)
+    #[arg(long, value_name = "URL", value_parser = index::parse_channel)]
+    channel: Option<String>,
     /// Cargo profile for the firmware
     #[arg(long, default_value = "release")]
     profile: String,
@@ -91,6 +94,7 @@ impl Release {
         };
         let contents = contents::describe(&self.version, made_at, boards)?;
         add(format!("bramble-{}.cdx.json", self.version), &contents)?;
+        add(index::NOTES.to_owned(), &index::changelog(&self.version)?)?;
         add("THIRD-PARTY-NOTICES.txt".to_owned(), &notices)?;
         if boards.contains(&Kind::Rpi) {
             let stem = stem(&self.version, Kind::Rpi);
@@ -126,7 +130,7 @@ impl Release {
     fn binaries(&self, out: &Path, notices: &str, made_at: Timestamp) -> Result<Vec<String>> {
         // Generate the manual first, because its generator has the same file name as a binary.
         let manual = tempfile::tempdir().context("cannot create a directory")?;
-        firmware::write_manual(manual.path())?;
+        firmware::write_manual(manual.path(), &self.archs, &self.profile)?;
         let binaries = firmware::build_all(WHOLE, &self.archs, &self.profile)?;
         let mut names = Vec::new();
         for (arch, binary) in self.archs.iter().zip(binaries) {
@@ -168,6 +172,7 @@ impl Release {
                 .iter()
                 .filter_map(|name| Some(self.trusted()?.join(name)))
                 .collect(),
+            channel: self.channel.clone(),
             sign: None,
         })?;
         Ok([Some(card), slot, symbols].into_iter().flatten().collect())

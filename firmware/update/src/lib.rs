@@ -5,6 +5,7 @@
 //!
 //! # Terms
 //! - **update file**: a signed [`Header`] and the compressed bytes of a slot.
+//! - **index**: the signed list of the latest update files, [`Index`].
 //! - **trust**: the public keys that may sign updates, [`Trust`].
 //!
 //! # Invariants
@@ -14,9 +15,11 @@
 #![forbid(unsafe_code)]
 
 mod file;
+mod index;
 mod trust;
 
 pub use file::{
     Compression, Content, Header, ReadHeadError, peek_head, read_head, signed_bytes, write_head,
 };
+pub use index::{Index, IndexEntry, IndexError};
 pub use trust::{Trust, TrustError};

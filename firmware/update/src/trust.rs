@@ -34,7 +34,7 @@ pub enum TrustError {
 
 /// The public keys that may sign updates.
 #[derive(Debug, Clone)]
-pub struct Trust(Vec<PublicKey>);
+pub struct Trust(Vec<String>);
 
 impl Trust {
     /// Reads every `*.pub` in a directory.
@@ -60,12 +60,23 @@ impl Trust {
             }
             let text = fs::read_to_string(&path).map_err(read)?;
             let key = PublicKey::decode(&text);
-            keys.push(key.map_err(|error| TrustError::Key(path.clone(), error))?);
+            key.map_err(|error| TrustError::Key(path.clone(), error))?;
+            keys.push(text);
         }
         match keys.is_empty() {
             true => Err(TrustError::NoKeys(folder.to_owned())),
             false => Ok(Self(keys)),
         }
+    }
+
+    /// Trusts the keys that [`Self::into_keys`] returned on another node.
+    pub fn from_keys(keys: &[String]) -> Self {
+        Self(keys.iter().take(KEYS_MAX).cloned().collect())
+    }
+
+    /// The contents of the key files.
+    pub fn into_keys(self) -> Vec<String> {
+        self.0
     }
 
     /// Whether one of the keys signed the bytes.
@@ -74,7 +85,8 @@ impl Trust {
     /// If none did.
     pub fn verify(&self, bytes: &[u8], signature: &str) -> Result<(), TrustError> {
         let signature = Signature::decode(signature).map_err(TrustError::Signature)?;
-        let is_by = |key: &PublicKey| key.verify(bytes, &signature, false).is_ok();
-        self.0.iter().any(is_by).then_some(()).ok_or(TrustError::Untrusted)
+        let is_by = |key: PublicKey| key.verify(bytes, &signature, false).is_ok();
+        let mut keys = self.0.iter().filter_map(|text| PublicKey::decode(text).ok());
+        keys.any(is_by).then_some(()).ok_or(TrustError::Untrusted)
     }
 }

@@ -7,10 +7,11 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use bramble_update::Index;
 use clap::{Args, ValueEnum};
 
 use super::{stem, sums};
-use crate::{keys, kind::Kind, output, update::UpdateFile};
+use crate::{index, keys, kind::Kind, output, update::UpdateFile};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -32,7 +33,7 @@ impl SignRelease {
     }
 }
 
-/// Replaces slot images with OS updates, and signs the SD card images and `SHA256SUMS`.
+/// Replaces slot images with OS updates and their index, and signs the images and `SHA256SUMS`.
 pub(super) fn sign(out: &Path, mut names: Vec<String>, key: &Path) -> Result<()> {
     let secret = keys::read_trusted_secret(key, out)?;
     let mut obsolete = Vec::new();
@@ -47,6 +48,14 @@ pub(super) fn sign(out: &Path, mut names: Vec<String>, key: &Path) -> Result<()>
         } else if name.contains(".img.") {
             output::sign(&path, &output::read(&path)?, Some(&secret))?;
         }
+    }
+    let updates =
+        Vec::from_iter(names.iter().filter(|it| it.ends_with(".bup")).map(|it| out.join(it)));
+    if !updates.is_empty() {
+        let notes = names.iter().find(|name| *name == index::NOTES).map(|name| out.join(name));
+        index::write(&updates, &index::read_notes(notes.as_deref())?, key)?;
+        names.retain(|name| name != Index::NAME);
+        names.push(Index::NAME.to_owned());
     }
     sums::write(out, names, Some(&secret))?;
     // Last, so that an interrupted run can be repeated.
@@ -85,6 +94,13 @@ mod tests {
         let mut file = fs::File::open(out.join(&update)).unwrap();
         assert_eq!(read_head(&mut file, &Trust::read(&out).unwrap()).unwrap().board, "rpi");
         assert!(out.join(format!("{image}.minisig")).exists() && !out.join(slot).exists());
-        assert_eq!(sums::verify(&out).unwrap(), [update, image]);
+        let index = fs::read(out.join(Index::NAME)).unwrap();
+        assert!(Index::read(&index, &Trust::read(&other).unwrap()).is_err());
+        let entry = &Index::read(&index, &Trust::read(&out).unwrap()).unwrap().boards["rpi"];
+        assert_eq!(
+            entry.content,
+            crate::update::content(&fs::read(out.join(&entry.file)).unwrap())
+        );
+        assert_eq!(sums::verify(&out).unwrap(), [update, image, Index::NAME.to_owned()]);
     }
 }

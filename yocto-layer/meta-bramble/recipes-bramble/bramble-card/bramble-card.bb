@@ -57,7 +57,8 @@ do_compile() {
 do_install() {
     install -D -m 0644 ${B}/boot.modules ${D}${sysconfdir}/bramble/boot.modules
     install -D -m 0644 ${B}/data.ext4.gz ${D}${sysconfdir}/bramble/data.ext4.gz
-    echo "${@d.getVar('DISTRO_VERSION')}" > ${D}${sysconfdir}/bramble/version
+    # The prefix keeps the firmware from comparing a distribution's version with those of updates.
+    echo "yocto-${@d.getVar('DISTRO_VERSION')}" > ${D}${sysconfdir}/bramble/version
     install -d ${D}${sysconfdir}/bramble/trust
     for key in ${BRAMBLE_TRUST}; do
         install -m 0644 "$key" ${D}${sysconfdir}/bramble/trust/
