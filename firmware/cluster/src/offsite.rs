@@ -44,7 +44,7 @@ pub struct OffsiteSettings {
     pub repository: OffsiteRepository,
     /// A cron schedule.
     pub schedule: String,
-    /// The schedule's time zone; empty is UTC.
+    /// The schedule's time zone; empty for the cluster's.
     pub time_zone: String,
     /// How many of the newest backups to keep.
     pub keep: u32,
@@ -112,18 +112,18 @@ pub enum OffsiteCommand {
 }
 
 impl OffsiteSettings {
-    /// Parses the schedule.
-    pub fn parse_schedule(&self) -> Result<Schedule, Rejection> {
+    /// Parses the schedule. `zones` is the cluster's [`crate::settings::Settings::zone_history`].
+    pub fn parse_schedule(&self, zones: &str) -> Result<Schedule, Rejection> {
         let labels = [("schedule", &self.schedule), (TIME_ZONE_LABEL, &self.time_zone)];
         let labels = labels.map(|(key, value)| (key.to_owned(), value.clone())).into();
-        Schedule::by(&labels, "schedule")?
+        Schedule::with_default_zone(&labels, "schedule", zones)?
             .ok_or_else(|| Rejection::invalid("schedule", "it is missing"))
     }
 
     /// Checks the settings before they are proposed.
     pub fn validate(&self) -> Result<(), Rejection> {
         self.repository.validate()?;
-        self.parse_schedule()?;
+        self.parse_schedule("")?;
         if !(1..=KEEP_MAX).contains(&self.keep) || self.keep_weekly > KEEP_MAX {
             return Err(Rejection::invalid("retention", format!("keep 1 to {KEEP_MAX} backups")));
         }

@@ -37,7 +37,7 @@ pub struct Protection {
 pub struct BackupPolicy {
     /// The cron schedule.
     pub schedule: String,
-    /// Its time zone; `None` for UTC.
+    /// Its time zone; `None` for the cluster's.
     pub time_zone: Option<String>,
     /// The target; `None` lets the leader choose another node.
     pub target: Option<String>,

@@ -6,12 +6,15 @@ use jiff::{
     tz::{TimeZone, TimeZoneDatabase},
 };
 
-use crate::{Labels, Rejection, Timestamp};
+use crate::{Labels, Rejection, Timestamp, settings::Settings};
 
 /// The label with a job's cron schedule: minute, hour, day, month, weekday.
 pub const SCHEDULE_LABEL: &str = "bramble.schedule";
-/// The label that sets the time zone of schedules: an IANA name or a POSIX rule. The default is UTC.
+/// The label that sets the time zone of schedules: an IANA name or a POSIX rule. The default is the
+/// cluster's.
 pub const TIME_ZONE_LABEL: &str = "bramble.time-zone";
+/// The entry of a backup rule that has [`Settings::zone_history`], for nodes without the state.
+pub const CLUSTER_ZONE_KEY: &str = "bramble.cluster-time-zone";
 
 /// The search horizon in days, long enough to reach any 29 February.
 const DAYS: usize = 366 * 9;
@@ -30,6 +33,8 @@ pub struct Schedule {
     /// Whether either the day or the weekday may match, as in cron when both are restricted.
     is_either: bool,
     zone: TimeZone,
+    /// The cluster's earlier zones and when each was replaced, newest first.
+    former_zones: Vec<(TimeZone, Instant)>,
 }
 
 impl Schedule {
@@ -38,11 +43,34 @@ impl Schedule {
         Self::by(labels, SCHEDULE_LABEL)
     }
 
+    /// The schedule of a job in a cluster; `None` if it has no valid one.
+    pub fn of_job(labels: &Labels, settings: &Settings) -> Option<Self> {
+        Self::with_default_zone(labels, SCHEDULE_LABEL, settings.zone_history()).ok()?
+    }
+
     /// Parses the schedule in `label`, using the same time zone label.
     pub(crate) fn by(labels: &Labels, label: &str) -> Result<Option<Self>, Rejection> {
+        Self::with_default_zone(
+            labels,
+            label,
+            labels.get(CLUSTER_ZONE_KEY).map_or("", String::as_str),
+        )
+    }
+
+    /// Like [`Self::by`], with a [`Settings::zone_history`] for labels that name no zone.
+    pub(crate) fn with_default_zone(
+        labels: &Labels,
+        label: &str,
+        history: &str,
+    ) -> Result<Option<Self>, Rejection> {
         let Some(text) = labels.get(label) else { return Ok(None) };
+        let mut former_zones = Vec::new();
         let zone = match labels.get(TIME_ZONE_LABEL).map(String::as_str) {
-            None | Some("" | "UTC") => TimeZone::UTC,
+            None | Some("") => {
+                former_zones.extend(history.split(' ').filter_map(former_zone));
+                history.split_whitespace().next().and_then(named_zone).unwrap_or(TimeZone::UTC)
+            }
+            Some("UTC") => TimeZone::UTC,
             Some(text) => time_zone(text).ok_or_else(|| {
                 let reason = format!(
                     "`{text}` is not a time zone: expected a name such as `Europe/Berlin`, or a \
@@ -58,7 +86,7 @@ impl Schedule {
             );
             Rejection::invalid(label, reason)
         };
-        Self::parse(text, zone).map(Some).ok_or_else(invalid)
+        Ok(Some(Self { former_zones, ..Self::parse(text, zone).ok_or_else(invalid)? }))
     }
 
     /// Whether the labels give the time zone by its IANA name.
@@ -88,6 +116,7 @@ impl Schedule {
             weekdays: all_weekdays | all_weekdays >> 7 & 1,
             is_either: !days.starts_with('*') && !weekdays.starts_with('*'),
             zone,
+            former_zones: Vec::new(),
         };
         // The 31st of February never comes.
         schedule.next(Timestamp::default()).map(|_| schedule)
@@ -96,6 +125,7 @@ impl Schedule {
     /// The first time after an instant.
     pub fn next(&self, after: Timestamp) -> Option<Timestamp> {
         let after = Instant::from_millisecond(i64::try_from(after.as_millis()).ok()?).ok()?;
+        let after = self.same_local_time(after).map_or(after, |time| time.max(after));
         let mut day = after.to_zoned(self.zone.clone()).date();
         for _ in 0..DAYS {
             if self.has(day)
@@ -106,6 +136,13 @@ impl Schedule {
             day = day.checked_add(1.day()).ok()?;
         }
         None
+    }
+
+    /// When the current zone reaches the local time that an earlier zone had at `time`. The runs up
+    /// to then are done. As when daylight saving time ends, a job that runs every hour does not pause.
+    fn same_local_time(&self, time: Instant) -> Option<Instant> {
+        let (zone, _) = self.former_zones.iter().rfind(|(_, until)| time < *until)?;
+        self.zone.to_timestamp(zone.to_datetime(time)).ok().filter(|_| self.hours.count_ones() < 24)
     }
 
     fn has(&self, day: Date) -> bool {
@@ -134,9 +171,18 @@ impl Schedule {
     }
 }
 
-/// The database is compiled in, so that all nodes agree and none needs files.
 fn time_zone(text: &str) -> Option<TimeZone> {
-    TimeZone::posix(text).or_else(|_| TimeZoneDatabase::bundled().get(text)).ok()
+    TimeZone::posix(text).ok().or_else(|| named_zone(text))
+}
+
+/// The database is compiled in, so that all nodes agree and none needs files.
+fn named_zone(name: &str) -> Option<TimeZone> {
+    TimeZoneDatabase::bundled().get(name).ok()
+}
+
+fn former_zone(entry: &str) -> Option<(TimeZone, Instant)> {
+    let (name, until) = entry.split_once('@')?;
+    Some((named_zone(name)?, Instant::from_millisecond(until.parse().ok()?).ok()?))
 }
 
 /// Reads `*`, `*/5`, `1-5`, `mon,wed`, `10-50/10`.

@@ -30,7 +30,7 @@ pub struct UpdateWindow {
     pub start: u16,
     /// Its end, in minutes after midnight.
     pub end: u16,
-    /// Its time zone; empty for UTC.
+    /// Its time zone; empty for the cluster's.
     pub time_zone: String,
     /// How long an image must have been available.
     pub delay: std::time::Duration,

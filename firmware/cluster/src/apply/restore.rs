@@ -149,7 +149,10 @@ impl ClusterState {
             let own = &self.cluster().ok_or_else(no_cluster)?.spec;
             let (key, shared_address) = (own.key, own.shared_address.or(settings.shared_address));
             // A cluster that counts as unused may dissolve into another.
-            let spec = ClusterSpec { key, shared_address, is_by_hand: true, ..settings };
+            let mut spec = ClusterSpec { key, shared_address, is_by_hand: true, ..settings };
+            if spec.settings.0.is_empty() {
+                spec.settings = own.settings.clone();
+            }
             self.update_cluster(Version(0), &spec, stamp)?;
         }
         self.ingress_settings = ingress_settings.or_else(|| self.ingress_settings.take());

@@ -35,18 +35,20 @@ pub struct Finished {
 }
 
 /// Whether to start a backup. It stays due until it is reported, so a new leader repeats it.
-pub fn is_due(offsite: &Offsite, now: Timestamp) -> bool {
+/// `zones` is the cluster's time zone history.
+pub fn is_due(offsite: &Offsite, zones: &str, now: Timestamp) -> bool {
     offsite.requested > offsite.report.answered
-        || rule(offsite).is_some_and(|rule| schedule::is_due(&rule, &offsite.report.history, now))
+        || rule(offsite, zones)
+            .is_some_and(|rule| schedule::is_due(&rule, &offsite.report.history, now))
 }
 
 /// Whether a due backup only has to add what the last one left out.
-pub fn is_retry(offsite: &Offsite, now: Timestamp) -> bool {
+pub fn is_retry(offsite: &Offsite, zones: &str, now: Timestamp) -> bool {
     let history = &offsite.report.history;
     let mut settled = offsite.clone();
     settled.report.history.failures = 0;
     settled.report.history.attempted_at = history.succeeded_at;
-    history.failures > 0 && history.error.is_none() && !is_due(&settled, now)
+    history.failures > 0 && history.error.is_none() && !is_due(&settled, zones, now)
 }
 
 /// The report of an attempt that started from `offsite` and ended at `now`.
@@ -60,7 +62,7 @@ pub fn report(
         report.volumes.clone_from(&finished.saved);
         report.warnings = finished.warnings.iter().take(WARNINGS_MAX).cloned().collect();
     }
-    if let Some(rule) = rule(offsite) {
+    if let Some(rule) = rule(offsite, "") {
         let is_incomplete = outcome.as_ref().is_ok_and(|finished| finished.is_incomplete);
         let outcome = outcome.map(|finished| (finished.id, finished.added_bytes));
         schedule::record_attempt(&mut report.history, &rule, outcome, now);
@@ -76,20 +78,21 @@ pub fn report(
 }
 
 /// The health warnings.
-pub fn warnings(offsite: &Offsite, now: Timestamp) -> Vec<String> {
+pub fn warnings(offsite: &Offsite, zones: &str, now: Timestamp) -> Vec<String> {
     let OffsiteReport { history, warnings, .. } = &offsite.report;
     if let Some(error) = &history.error {
         return vec![format!("the off-site backup failed: {error}")];
     }
-    let is_overdue = rule(offsite).is_none_or(|rule| schedule::is_overdue(&rule, history, now));
+    let is_overdue =
+        rule(offsite, zones).is_none_or(|rule| schedule::is_overdue(&rule, history, now));
     let overdue = is_overdue.then(|| "the off-site backup is overdue".to_owned());
     overdue.into_iter().chain(warnings.iter().map(|it| format!("off-site backup: {it}"))).collect()
 }
 
 /// Off-site backups are timed and retried like those of a single volume.
-fn rule(Offsite { settings, .. }: &Offsite) -> Option<BackupRule> {
+fn rule(Offsite { settings, .. }: &Offsite, zones: &str) -> Option<BackupRule> {
     let target = BackupTarget::Folder(settings.repository.public_address());
-    let schedule = settings.parse_schedule().ok()?;
+    let schedule = settings.parse_schedule(zones).ok()?;
     Some(BackupRule { schedule, target, keep: settings.keep as usize })
 }
 

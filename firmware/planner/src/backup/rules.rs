@@ -7,8 +7,8 @@ use std::{
 
 use bramble_cluster::{
     BACKUP_COMMAND_LABEL, BACKUP_LABEL, BACKUP_RESTORE_LABEL, BACKUP_TARGET_LABEL,
-    BACKUP_TIMEOUT_LABEL, BackupRule, BackupTarget, ClusterState, Labels, NodeId, Service, Slot,
-    TIME_ZONE_LABEL,
+    BACKUP_TIMEOUT_LABEL, BackupRule, BackupTarget, CLUSTER_ZONE_KEY, ClusterState, Labels, NodeId,
+    Service, Slot, TIME_ZONE_LABEL,
 };
 
 use super::capture::{Group, dumped_names, groups, has_data, is_covered, stack_group};
@@ -31,14 +31,17 @@ pub type ServiceRules = BTreeMap<String, Labels>;
 /// part of the capture plan, so that it can follow the plan without a leader.
 pub fn service_rules(state: &ClusterState, node: NodeId) -> ServiceRules {
     let mut rules = inherited_labels(state, node);
+    let zones = state.settings().zone_history();
     for volume in state.volumes().on_node(node) {
-        if volume.copy.labels.contains_key(BACKUP_LABEL) && !volume.users.is_empty() {
+        let needs_rule = !volume.users.is_empty() || !zones.is_empty();
+        if volume.copy.labels.contains_key(BACKUP_LABEL) && needs_rule {
             rules.entry(volume.copy.name.clone()).or_default();
         }
     }
     if rules.is_empty() {
         return rules;
     }
+    rules.values_mut().for_each(|rule| add_cluster_zone(state, rule));
     let mut add = |group: &Group<'_>, key: &str, value: &str| {
         for volume in group.volumes.iter().filter(|volume| volume.node == node) {
             if let Some(rule) = rules.get_mut(&volume.copy.name) {
@@ -78,7 +81,7 @@ pub fn scheduled_stacks(rule: &Labels) -> impl Iterator<Item = &str> {
 /// The labels that apply to a volume. Its own override those of its service.
 pub fn effective_labels(rules: &ServiceRules, name: &str, own: &Labels) -> Labels {
     let mut labels = rules.get(name).cloned().unwrap_or_default();
-    let reserved = [SERVICE_KEY, GROUP_KEY, LOCKED_KEY, STACKS_KEY];
+    let reserved = [SERVICE_KEY, GROUP_KEY, LOCKED_KEY, STACKS_KEY, CLUSTER_ZONE_KEY];
     labels.extend(own.clone().into_iter().filter(|(key, _)| !reserved.contains(&key.as_str())));
     labels
 }
@@ -104,6 +107,13 @@ pub fn targets(state: &ClusterState) -> BTreeSet<String> {
     services.chain(volumes).filter_map(|labels| labels.get(BACKUP_TARGET_LABEL).cloned()).collect()
 }
 
+fn add_cluster_zone(state: &ClusterState, rule: &mut Labels) {
+    let zones = state.settings().zone_history();
+    if !zones.is_empty() {
+        rule.insert(CLUSTER_ZONE_KEY.to_owned(), zones.to_owned());
+    }
+}
+
 /// The rule of each volume. `inherited` caches [`inherited_labels`].
 fn rules_of(
     state: &ClusterState,
@@ -113,7 +123,9 @@ fn rules_of(
     let rules = group.volumes.iter().map(|volume| {
         let rules =
             inherited.entry(volume.node).or_insert_with(|| inherited_labels(state, volume.node));
-        BackupRule::of(&effective_labels(rules, &volume.copy.name, &volume.copy.labels)).ok()?
+        let mut labels = effective_labels(rules, &volume.copy.name, &volume.copy.labels);
+        add_cluster_zone(state, &mut labels);
+        BackupRule::of(&labels).ok()?
     });
     rules.collect()
 }

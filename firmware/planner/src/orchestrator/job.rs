@@ -57,7 +57,9 @@ pub(super) fn has_begun(
     draft: &mut Draft<'_>,
 ) -> bool {
     // Validation has already rejected invalid schedules.
-    let Ok(Some(schedule)) = Schedule::of(&service.spec.labels) else { return true };
+    let Some(schedule) = Schedule::of_job(&service.spec.labels, view.state.settings()) else {
+        return true;
+    };
     // Each run has its own counter. A task of this run with an older specification shows that the
     // job was edited since, which must not run it again: its tasks finish and get no successors.
     let run = service.spec.task.force_update;

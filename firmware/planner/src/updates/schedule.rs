@@ -97,11 +97,12 @@ pub fn blocker(state: &ClusterState, stack: &str) -> Option<&'static str> {
     }
 }
 
-/// Decides about one candidate, given its stack's [`blocker`].
+/// Decides about one candidate, given its stack's [`blocker`] and the cluster's time zone.
 pub fn decide(
     settings: &UpdateSettings,
     candidate: &Candidate,
     blocker: Option<&'static str>,
+    default_zone: &str,
     now: Timestamp,
 ) -> Decision {
     let Some(window) = &settings.window else { return Decision::Skip("they are turned off") };
@@ -113,7 +114,11 @@ pub fn decide(
     } else if due > now {
         Decision::Delay(due.since(now))
     } else {
-        let closed = (!is_open(window, now)).then_some("the window is closed");
+        let mut window = window.clone();
+        if window.time_zone.is_empty() {
+            default_zone.clone_into(&mut window.time_zone);
+        }
+        let closed = (!is_open(&window, now)).then_some("the window is closed");
         blocker.or(closed).map_or(Decision::Install, Decision::Wait)
     }
 }
@@ -170,11 +175,12 @@ mod tests {
         record(&mut settings, &[], at(1));
         record(&mut settings, &[&image], at(2));
         assert_eq!(settings, first);
-        assert_eq!(decide(&settings, &image, None, at(3)), Decision::Delay(HOUR * 7));
-        assert!(matches!(decide(&settings, &image, None, at(12)), Decision::Wait(_)));
-        assert_eq!(decide(&settings, &image, Some("held"), at(26)), Decision::Wait("held"));
-        assert_eq!(decide(&settings, &image, None, at(26)), Decision::Install);
+        assert_eq!(decide(&settings, &image, None, "UTC", at(3)), Decision::Delay(HOUR * 7));
+        assert!(matches!(decide(&settings, &image, None, "UTC", at(12)), Decision::Wait(_)));
+        assert_eq!(decide(&settings, &image, Some("held"), "UTC", at(26)), Decision::Wait("held"));
+        assert_eq!(decide(&settings, &image, None, "UTC", at(26)), Decision::Install);
+        assert_eq!(decide(&settings, &image, None, "Asia/Tokyo", at(18)), Decision::Install);
         record(&mut settings, &[&Candidate { was_rejected: true, ..image.clone() }], at(26));
-        assert!(matches!(decide(&settings, &image, None, at(27)), Decision::Skip(_)));
+        assert!(matches!(decide(&settings, &image, None, "UTC", at(27)), Decision::Skip(_)));
     }
 }

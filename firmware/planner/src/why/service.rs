@@ -154,8 +154,10 @@ fn of_all(replicas: Replicas, name: &str) -> String {
 
 /// Describes a job's status.
 fn job(view: &View<'_>, service: &Service, completed: usize, running: usize) -> String {
-    let (name, next) = (&service.spec.name, Schedule::of(&service.spec.labels).ok().flatten());
-    let next = next.and_then(|schedule| schedule.next(service.updated_at.max(view.now)));
+    let (name, next) =
+        (&service.spec.name, Schedule::of_job(&service.spec.labels, view.state.settings()));
+    let next =
+        next.and_then(|schedule| schedule.next(service.updated_at).max(schedule.next(view.now)));
     let next = next.map(|at| format!(" It runs again in {}.", span(at.since(view.now))));
     let wanted = match service.spec.mode {
         ServiceMode::ReplicatedJob { completions, .. } => format!(" of {completions}"),

@@ -117,20 +117,24 @@ fn backups_follow_requests_and_the_schedule_and_warn_until_one_succeeds() {
         version,
         report: Box::new(report(from, outcome, now)),
     };
-    assert!(is_due(&enabled, now));
+    assert!(is_due(&enabled, "", now));
     apply(OffsiteCommand::Request);
     let requested = apply(finish(&enabled, Ok(Finished::default())));
-    assert!(is_due(&requested, now), "a request during a backup gets its own");
+    assert!(is_due(&requested, "", now), "a request during a backup gets its own");
     let failed = apply(finish(&requested, Err("no route".to_owned())));
-    assert_eq!(warnings(&failed, now), ["the off-site backup failed: no route"]);
-    assert!(!is_due(&failed, now) && is_due(&failed, now + Duration::from_secs(30)));
+    assert_eq!(warnings(&failed, "", now), ["the off-site backup failed: no route"]);
+    assert!(!is_due(&failed, "", now) && is_due(&failed, "", now + Duration::from_secs(30)));
     let partial = Finished { id: "new".to_owned(), is_incomplete: true, ..Finished::default() };
     let (partial, later) = (apply(finish(&failed, Ok(partial))), now + Duration::from_secs(60));
-    assert!(is_due(&partial, later) && is_retry(&partial, later));
-    assert!(!is_retry(&partial, now + DAY) && !is_retry(&failed, later));
+    assert!(is_due(&partial, "", later) && is_retry(&partial, "", later));
+    assert!(!is_retry(&partial, "", now + DAY) && !is_retry(&failed, "", later));
     let done = apply(finish(&partial, Ok(Finished::default())));
-    assert!(!is_due(&done, now) && warnings(&done, now).is_empty() && is_due(&done, now + DAY));
-    assert_eq!(warnings(&done, now + DAY * 2), ["the off-site backup is overdue"]);
+    assert!(
+        !is_due(&done, "", now)
+            && warnings(&done, "", now).is_empty()
+            && is_due(&done, "", now + DAY)
+    );
+    assert_eq!(warnings(&done, "", now + DAY * 2), ["the off-site backup is overdue"]);
 }
 
 #[test]
