@@ -164,7 +164,7 @@ fn nodes_report_to_a_broker_across_its_restarts() {
 }
 
 /// Debian's mosquitto, in place of the official image.
-const MOSQUITTO: &str = r"mkdir -p -m 1777 root/bin root/tmp && cp /bin/busybox /usr/sbin/mosquitto /usr/bin/mosquitto_passwd root/bin &&
+pub(crate) const MOSQUITTO: &str = r"mkdir -p -m 1777 root/bin root/tmp && cp /bin/busybox /usr/sbin/mosquitto /usr/bin/mosquitto_passwd root/bin &&
     ln -s busybox root/bin/sh && cp --parents $(ldd root/bin/mosquitto* | grep -o '\s/[^ ]*' | sort -u) root &&
     tar -c -C root . | docker import - eclipse-mosquitto:2";
 

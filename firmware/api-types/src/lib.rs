@@ -37,6 +37,7 @@ pub mod registry;
 pub mod rehearsal;
 pub mod replication;
 pub mod service;
+pub mod settings;
 pub mod stack;
 pub mod stack_backup;
 pub mod stack_restore;

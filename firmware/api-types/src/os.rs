@@ -35,6 +35,34 @@ pub struct OsStatus {
     /// The last failed update.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<OsFailure>,
+    /// The URL of the update index that is built into the image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub channel: Option<String>,
+    /// The public keys that may sign updates.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub trusted_keys: Vec<String>,
+}
+
+/// The result of the leader's check for OS updates.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OsUpdates {
+    /// Whether the leader checks daily.
+    pub is_automatic: bool,
+    /// Where the URL is set: `bramble.toml`, `settings` or `image`; `None` if there is no URL.
+    pub source: Option<String>,
+    /// The URL, unless it is from `bramble.toml`, where it may contain a token.
+    pub url: Option<String>,
+    /// The RFC 3339 time of this leader's last successful check.
+    pub checked_at: Option<String>,
+    /// Why the last check failed.
+    pub error: Option<String>,
+    /// The latest version.
+    pub version: Option<String>,
+    /// Its release notes, as plain text.
+    pub notes: String,
+    /// The IDs of the nodes that it is offered for.
+    pub nodes: Vec<String>,
 }
 
 /// An update that was not committed.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub struct BackupSettings {
     /// The cron schedule; by default daily at 03:00.
     pub schedule: Option<String>,
-    /// Its time zone; by default UTC.
+    /// Its time zone; by default the cluster's.
     pub time_zone: Option<String>,
     /// The target; by default a volume on another node.
     pub target: Option<String>,

@@ -146,7 +146,7 @@ pub struct AvailableUpdate {
 pub struct AutoUpdate {
     /// The daily period in which an update may start, such as `02:00-05:00`.
     pub window: String,
-    /// Its time zone; empty for UTC.
+    /// Its time zone; empty for the cluster's.
     pub time_zone: String,
     /// How long an image must have been available; three days by default.
     pub delay_seconds: Option<u32>,

@@ -57,6 +57,7 @@ mod protection;
 mod registries;
 mod rehearsal;
 mod services;
+mod settings;
 mod stacks;
 mod swarm;
 mod system;

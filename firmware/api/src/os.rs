@@ -10,7 +10,7 @@ use axum::{
     response::Response,
     routing::{get, post},
 };
-use bramble_api_types::os::{OsStatus, RolloutRequest, RolloutStatus};
+use bramble_api_types::os::{OsStatus, OsUpdates, RolloutRequest, RolloutStatus};
 use bramble_cluster::{Feature, OsRolloutCommand};
 use bramble_control::{
     Control, ControlError, operating_system::Power, os, os_rollout::OsRollouts,
@@ -33,6 +33,8 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/power/reboot", post(reboot))
         .change("/bramble/power/off", post(power_off))
         .and_on(Target::Leader)
+        .read("/bramble/os/updates", get(updates))
+        .change("/bramble/os/updates/check", post(check))
         .read("/bramble/os/offers", get(offers))
         .change("/bramble/os/offers/{id}/stage", post(stage_offer))
         .read("/bramble/os/rollout", get(rollout))
@@ -62,9 +64,19 @@ async fn commit(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiEr
     Ok(StatusCode::OK)
 }
 
+/// `GET /bramble/os/updates`
+async fn updates(State(control): State<Arc<Control>>) -> Json<OsUpdates> {
+    Json(os::updates::status(&control))
+}
+
+/// `POST /bramble/os/updates/check`
+async fn check(State(control): State<Arc<Control>>) -> Json<OsUpdates> {
+    Json(os::updates::check(&control).await)
+}
+
 /// `GET /bramble/os/offers`: the offered version by node ID.
 async fn offers(State(control): State<Arc<Control>>) -> Json<BTreeMap<String, String>> {
-    let versions = control.os_offer.borrow().versions.clone();
+    let versions = control.os_offer.borrow().versions();
     Json(versions.into_iter().map(|(node, version)| (node.to_string(), version)).collect())
 }
 
@@ -73,7 +85,7 @@ async fn stage_offer(
     State(control): State<Arc<Control>>,
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
-    Ok(streams::progress(os::stage_offer(control, &id)?))
+    Ok(streams::progress(os::updates::start_staging(control, &id).await?))
 }
 
 /// `GET /bramble/os/rollout`

@@ -15,7 +15,7 @@ use crate::{
     absent, access, acme, admission, backups, build, certificate, cluster_backup, containers,
     diagnostics, disks, documents, events, exec, images, ingress, live, logs, metrics, networks,
     nodes, operations, os, overview, owner, prefix::API_VERSION, protection, registries, rehearsal,
-    routes::Routes, services, stacks, swarm, system, tasks, trace, usage, volumes, why,
+    routes::Routes, services, settings, stacks, swarm, system, tasks, trace, usage, volumes, why,
 };
 
 /// Every resource that has routes.
@@ -44,6 +44,7 @@ const RESOURCES: &[fn() -> Routes] = &[
     registries::routes,
     rehearsal::routes,
     services::routes,
+    settings::routes,
     stacks::routes,
     swarm::routes,
     system::routes,

@@ -20,6 +20,10 @@ impl Config {
                     self.board.hostname = board.and_then(|board| board.hostname);
                     ("host name", self.board.hostname.is_some())
                 }
+                ["set_timezone", zone] => {
+                    self.time.initial_zone = Some(zone.to_owned());
+                    continue;
+                }
                 ["set_wlan", ref flags @ .., ssid, password, country] if self.wifi.is_none() => {
                     let said =
                         table(&[("ssid", ssid), ("password", password), ("country", country)]);

@@ -183,9 +183,18 @@ pub(super) fn refuse_downgrade(
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TimeConfig {
+    #[serde(skip)]
+    pub(crate) initial_zone: Option<String>,
     /// Names or addresses of time servers; by default some public ones.
     #[serde(deserialize_with = "servers")]
     pub servers: Vec<String>,
+}
+
+impl TimeConfig {
+    /// The time zone from Raspberry Pi Imager, for a new cluster.
+    pub fn initial_zone(&self) -> Option<String> {
+        self.initial_zone.clone()
+    }
 }
 
 #[cfg(test)]

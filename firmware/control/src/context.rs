@@ -14,7 +14,8 @@ use crate::{
     live_view::viewers::Live,
     local_node::{Containers, LocalNode},
     membership::Membership,
-    operating_system::{OperatingSystem, OsOffer},
+    operating_system::OperatingSystem,
+    os_offer::OsOffer,
     password::PasswordVerifier,
     usage_history::UsageHistory,
 };

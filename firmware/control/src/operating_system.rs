@@ -1,10 +1,7 @@
 //! The interface to the node's operating system.
 
-use std::collections::BTreeMap;
-
 use async_trait::async_trait;
 use bramble_api_types::os::{OsProgress, OsStatus};
-use bramble_cluster::NodeId;
 use tokio::{io::AsyncRead, sync::mpsc};
 
 use crate::NodeError;
@@ -42,13 +39,4 @@ pub enum Power {
     Reboot,
     /// The node powers off.
     Off,
-}
-
-/// A newer OS that is available for download.
-#[derive(Debug, Clone, Default)]
-pub struct OsOffer {
-    /// The URL of the update file. Clients do not get it, because it may contain a token.
-    pub url: String,
-    /// The nodes that it is newer for, and its version.
-    pub versions: BTreeMap<NodeId, String>,
 }

@@ -1,12 +1,14 @@
 //! The operating system of any node.
 
+pub mod updates;
+
 use std::sync::Arc;
 
 use bramble_api_types::os::{OsProgress, OsStatus};
-use bramble_cluster::{NodeId, chain};
+use bramble_cluster::NodeId;
 use hyper::{Method, Request};
 use tokio::sync::mpsc;
-use tokio_util::io::{ReaderStream, StreamReader};
+use tokio_util::io::ReaderStream;
 
 use crate::{
     Control, ControlError,
@@ -63,39 +65,6 @@ pub async fn stage(control: &Control, node: NodeId, file: Archive) -> Result<Str
         Some(OsProgress::Failed(reason)) => Err(ControlError::BadRequest(reason)),
         _ => Err(ControlError::Unavailable("the node aborted the update".to_owned())),
     }
-}
-
-/// Starts to download the offered update to a node's inactive slot. The receiver gets only the outcome.
-pub fn stage_offer(
-    control: Arc<Control>,
-    name: &str,
-) -> Result<mpsc::Receiver<OsProgress>, ControlError> {
-    let node = peer::find_node(&control, name)?;
-    let offer = control.os_offer.borrow().clone();
-    if !offer.versions.contains_key(&node) {
-        return Err(ControlError::Conflict(format!("no OS update is offered for node {name}")));
-    }
-    let (sender, outcome) = mpsc::channel(1);
-    bramble_threads::spawn(async move {
-        let staged = match download(&control, &offer.url).await {
-            Ok(file) => stage(&control, node, file).await,
-            Err(error) => Err(error),
-        };
-        let outcome = match staged {
-            Ok(version) => OsProgress::Staged { version },
-            Err(error) => OsProgress::Failed(error.to_string()),
-        };
-        let _ = sender.send(outcome).await;
-    });
-    Ok(outcome)
-}
-
-async fn download(control: &Control, url: &str) -> Result<Archive, ControlError> {
-    let response = control.images.registries().download(url).await.map_err(|error| {
-        let cause = chain(&error).replace(url, "[mqtt] updates");
-        ControlError::Unavailable(format!("failed to download the OS update: {cause}"))
-    })?;
-    Ok(Box::new(StreamReader::new(response.chunks())))
 }
 
 /// Reboots a node into its staged OS.

@@ -4,6 +4,7 @@
 //! default one is in a trial boot, which [`trial`] commits or rolls back automatically.
 
 mod health;
+pub mod image;
 pub mod import;
 pub mod trial;
 
@@ -42,7 +43,7 @@ use tracing::info;
 use crate::{capabilities, failed};
 
 /// The keys that may sign an update.
-const TRUST: &str = "/etc/bramble/trust";
+const TRUST: &str = "trust";
 /// The file in the run directory that passes the reboot argument to PID 1.
 const REBOOT_ARGUMENT: &str = "reboot-argument";
 /// The bytes between two progress reports.
@@ -57,8 +58,12 @@ const SHUTDOWN_DELAY: Duration = Duration::from_millis(200);
 pub struct LocalOs {
     /// `None` on a Linux host.
     appliance: Option<Appliance>,
+    /// Whether PID 1 booted this node, even if it found no slot.
+    has_boot_report: bool,
     data_dir: PathBuf,
     run_dir: PathBuf,
+    /// The directory of the trusted keys and the channel.
+    image_dir: PathBuf,
     /// Announces the schema capabilities of a committed OS.
     peering: Peering,
     shutdown: watch::Sender<Option<Power>>,
@@ -88,12 +93,23 @@ impl LocalOs {
     pub fn new(data_dir: &Path, run_dir: &Path, report: Option<&Report>, peering: Peering) -> Self {
         Self {
             appliance: report.and_then(Appliance::of),
+            has_boot_report: report.is_some(),
             data_dir: data_dir.to_owned(),
             run_dir: run_dir.to_owned(),
+            image_dir: image::DIRECTORY.into(),
             peering,
             shutdown: watch::Sender::default(),
             busy: Arc::default(),
         }
+    }
+
+    /// A Linux host has no image, and may have update keys beside its `bramble.toml` instead.
+    #[must_use]
+    pub fn with_host_config(mut self, file: Option<&Path>) -> Self {
+        if let Some(directory) = file.and_then(Path::parent) {
+            directory.clone_into(&mut self.image_dir);
+        }
+        self
     }
 
     /// Whether this node can update and reboot itself.
@@ -109,7 +125,11 @@ impl LocalOs {
     fn read_status(&self) -> OsStatus {
         let mut status = OsStatus {
             board: family(&Sources::default()),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: image::version().to_owned(),
+            channel: image::channel(&self.image_dir),
+            trusted_keys: Trust::read(&self.image_dir.join(TRUST))
+                .map(Trust::into_keys)
+                .unwrap_or_default(),
             ..OsStatus::default()
         };
         let (slot, mut card) = match self.open() {
@@ -144,12 +164,12 @@ impl LocalOs {
         progress: &mpsc::Sender<OsProgress>,
     ) -> Result<String, NodeError> {
         let (slot, mut card) = self.open()?;
-        let trust = Trust::read(Path::new(TRUST)).map_err(failed)?;
+        let trust = Trust::read(&self.image_dir.join(TRUST)).map_err(failed)?;
         let mut ledger = Ledger::read(&self.data_dir);
         let running = RunningSystem {
             slot: Some(slot),
             board: family(&Sources::default()),
-            version: env!("CARGO_PKG_VERSION").parse().map_err(failed)?,
+            version: image::version().parse().map_err(failed)?,
             counter: ledger.counter,
         };
         let before = ledger.clone();
@@ -241,6 +261,11 @@ impl LocalOs {
 
     fn require_appliance(&self, action: &str) -> Result<&Appliance, NodeError> {
         self.appliance.as_ref().ok_or_else(|| {
+            if self.has_boot_report {
+                return NodeError::Unsupported(format!(
+                    "this node's boot disk or slot is unknown: fix its health warnings to {action}"
+                ));
+            }
             NodeError::Unsupported(format!(
                 "this node is not an appliance: use the host's own tools to {action}"
             ))

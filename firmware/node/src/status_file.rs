@@ -89,7 +89,7 @@ fn store(disk: &Path, description: Option<String>) -> bool {
         || status_file::NO_PROBLEMS.to_owned(),
         |description| {
             let hostname = bramble_host::hostname(&places.sources).ok();
-            let version = concat!("Bramble ", env!("CARGO_PKG_VERSION")).to_owned();
+            let version = format!("Bramble {}", crate::os::image::version());
             let node = [hostname, bramble_host::model(&places.sources), Some(version)];
             let kernel = kernel_log::warnings(&places, KERNEL_LINES);
             let kernel = kernel.unwrap_or_else(|error| vec![format!("cannot read them: {error}")]);

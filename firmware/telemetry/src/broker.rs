@@ -4,7 +4,7 @@ mod relay;
 
 use std::{path::PathBuf, time::Duration};
 
-use bramble_cluster::chain;
+use bramble_cluster::{chain, settings::parse_broker_url};
 use bramble_config::MqttConfig;
 use rumqttc::{
     AsyncClient, ConnectionError, Event as MqttEvent, EventLoop, Incoming, LastWill, MqttOptions,
@@ -25,8 +25,6 @@ const REQUESTS: usize = 8;
 const INCOMING_BYTES_MAX: usize = 64 * 1024;
 /// The outgoing packet limit.
 const OUTGOING_BYTES_MAX: usize = 256 * 1024;
-const PORT: u16 = 1883;
-const PORT_TLS: u16 = 8883;
 
 /// The broker's settings cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -173,25 +171,7 @@ fn tls(config: &MqttConfig) -> Result<ClientConfig, BrokerConfigError> {
 
 /// Splits `mqtt[s]://host[:port]`.
 fn parse_url(url: &str) -> Result<(String, u16, bool), BrokerConfigError> {
-    let error = || BrokerConfigError::Url { url: url.to_owned() };
-    let (rest, is_tls) = match (url.strip_prefix("mqtt://"), url.strip_prefix("mqtts://")) {
-        (Some(rest), _) => (rest, false),
-        (_, Some(rest)) => (rest, true),
-        _ => return Err(error()),
-    };
-    let rest = rest.strip_suffix('/').unwrap_or(rest);
-    let default = if is_tls { PORT_TLS } else { PORT };
-    // Colons inside brackets belong to an IPv6 address.
-    let (host, port) = match rest.rsplit_once(':') {
-        Some((host, port)) if !port.ends_with(']') => (host, port.parse().map_err(|_| error())?),
-        _ => (rest, default),
-    };
-    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    let is_sound = |letter: char| letter.is_ascii_alphanumeric() || ".-:_".contains(letter);
-    if host.is_empty() || port == 0 || !host.chars().all(is_sound) {
-        return Err(error());
-    }
-    Ok((host.to_owned(), port, is_tls))
+    parse_broker_url(url).ok_or_else(|| BrokerConfigError::Url { url: url.to_owned() })
 }
 
 #[cfg(test)]

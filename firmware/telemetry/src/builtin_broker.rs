@@ -10,6 +10,7 @@ use bramble_cluster::{ClusterState, Command, DocumentKind, DocumentSpec, Feature
 use bramble_config::MqttConfig;
 use bramble_control::{
     Control, ControlError,
+    settings::builtin_broker_node,
     stacks::{self, DeployOptions},
 };
 use tokio::time::{sleep, timeout};
@@ -29,6 +30,7 @@ const CHECK_DELAY: Duration = Duration::from_secs(5);
 /// Deploys the broker if it is configured, and keeps its login current. Call it on the leader.
 pub(crate) async fn maintain(
     mqtt: &MqttConfig,
+    is_from_file: bool,
     control: &Arc<Control>,
     warn: &impl Fn(Vec<String>),
 ) -> Result<Infallible, ControlError> {
@@ -38,12 +40,16 @@ pub(crate) async fn maintain(
     };
     let login = format!("{user}:{password}");
     let mut states = control.cluster.states.clone();
-    drop(timeout(DISCOVERY_WAIT, states.wait_for(|state| state.is_used())).await);
+    if is_from_file {
+        drop(timeout(DISCOVERY_WAIT, states.wait_for(|state| state.is_used())).await);
+    }
     let mut was_deployed = false;
     loop {
         let state = Arc::clone(&states.borrow_and_update());
         let mut warnings = Vec::new();
         match owner(&state) {
+            // Otherwise the login would change with the leader.
+            _ if !is_from_file && builtin_broker_node(&state).is_some() => {}
             // A user removed it, perhaps to deploy another broker.
             None if was_deployed => {}
             None => {

@@ -23,7 +23,7 @@ const FAILURES_MIN: u32 = 3;
 /// The number of times that the warning changes during one outage.
 const REASONS_MAX: usize = 8;
 const SIGNALS_MAX: usize = 16;
-const WARNING_SOURCE: &str = "mqtt";
+pub(crate) const WARNING_SOURCE: &str = "mqtt";
 
 /// A connection that is kept open until it is dropped.
 pub(crate) struct Connection {

@@ -1,6 +1,6 @@
 //! MQTT: publishes the state of the nodes and the cluster, and accepts a fixed set of commands.
 //!
-//! This crate owns the broker connection, the topics and payloads, the check for updates and the
+//! This crate owns the broker connection, the topics and payloads, the check for images and the
 //! built-in broker. It changes the cluster only through the operations of `bramble_control`.
 //!
 //! # Terms

@@ -1,31 +1,24 @@
-//! The leader checks for newer images and a newer OS, and starts OS rollouts on request.
+//! The leader checks for newer images, passes on the offered OS, and starts OS rollouts on request.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
-    error::Error,
     sync::Arc,
     time::Duration,
 };
 
-use bramble_cluster::{ClusterState, NodeId, NodeState, OsRolloutCommand, chain};
+use bramble_cluster::OsRolloutCommand;
 use bramble_control::{
     Control, ControlError,
     images::resolve::newest_image,
-    operating_system::{Archive, OsOffer},
     os,
     os_rollout::{OsRollouts, WARNING_SOURCE},
 };
-use bramble_host::update::peek_head;
 use bramble_node::HealthWarnings;
-use semver::Version;
 use tokio::{
-    io::AsyncReadExt,
     sync::watch,
-    time::{Instant, sleep, timeout, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
-use tokio_util::io::StreamReader;
-use tracing::warn;
 
 use crate::{events::board_name, offers::Offers};
 
@@ -33,19 +26,10 @@ use crate::{events::board_name, offers::Offers};
 const CHECK_INTERVAL: Duration = Duration::from_secs(12 * 3_600);
 /// The minimum time between reactions to changes of the cluster.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long a node may take to download and write an update.
-const STAGING_TIMEOUT: Duration = Duration::from_secs(30 * 60);
-/// The size of the start of an update file that holds its header.
-const HEAD_BYTES: u64 = 8 * 1_024;
-
-/// These errors only become the text of a log line or a health warning.
-type Failure = Box<dyn Error + Send + Sync>;
 
 /// Keeps the offers current.
 pub(crate) struct Updates<'a> {
     pub(crate) control: &'a Control,
-    /// The URL of the newest OS update.
-    pub(crate) url: Option<&'a str>,
     pub(crate) offers: &'a watch::Sender<Offers>,
     pub(crate) warnings: &'a HealthWarnings,
 }
@@ -90,52 +74,14 @@ impl Updates<'_> {
     }
 
     async fn offer_systems(&self) -> Result<Infallible, ControlError> {
-        let Some(url) = self.url else { return std::future::pending().await };
-        let mut states = self.control.cluster.states.clone();
-        let mut retry = PAUSE;
+        let mut offer = self.control.os_offer.subscribe();
         loop {
-            let nodes = versions(&states.borrow());
-            let pause = match self.newer_systems(nodes.keys()).await {
-                Ok(systems) => {
-                    let offer = OsOffer { url: url.to_owned(), versions: systems.clone() };
-                    self.control.os_offer.send_replace(offer);
-                    self.offers.send_modify(|offers| offers.systems = systems);
-                    CHECK_INTERVAL
-                }
-                Err(error) => {
-                    warn!(address = url, "failed to check for OS updates: {}", chain(&*error));
-                    retry = (retry * 2).min(CHECK_INTERVAL);
-                    retry
-                }
-            };
-            drop(timeout(pause, states.wait_for(|state| versions(state) != nodes)).await);
-            sleep(PAUSE).await;
+            let systems = offer.borrow_and_update().versions();
+            self.offers.send_if_modified(|offers| {
+                std::mem::replace(&mut offers.systems, systems) != offers.systems
+            });
+            offer.changed().await?;
         }
-    }
-
-    /// The signature is not checked here: each node verifies it when it stages the update.
-    async fn newer_systems(
-        &self,
-        nodes: impl Iterator<Item = &NodeId>,
-    ) -> Result<BTreeMap<NodeId, String>, Failure> {
-        let mut head = Vec::new();
-        self.download().await?.take(HEAD_BYTES).read_to_end(&mut head).await?;
-        let offered = peek_head(&mut head.as_slice())?;
-        let mut systems = BTreeMap::new();
-        for node in nodes {
-            let system = os::status(self.control, *node).await?;
-            let is_older = Version::parse(&system.version).is_ok_and(|it| it < offered.version);
-            if system.is_appliance && system.board == offered.board && is_older {
-                systems.insert(*node, offered.version.to_string());
-            }
-        }
-        Ok(systems)
-    }
-
-    async fn download(&self) -> Result<Archive, Failure> {
-        let url = self.url.ok_or("[mqtt] updates is not set")?;
-        let response = self.control.images.registries().download(url).await?;
-        Ok(Box::new(StreamReader::new(response.chunks())))
     }
 
     /// Stages the update on every node for which it was requested, and then starts one rollout. The
@@ -158,13 +104,10 @@ impl Updates<'_> {
         loop {
             let next = self.offers.borrow().staging.difference(&nodes).next().copied();
             let Some(node) = next else { break };
-            let stage = async { Ok(os::stage(self.control, node, self.download().await?).await?) };
-            let staged = timeout(STAGING_TIMEOUT, stage).await;
-            target =
-                staged.unwrap_or_else(|_| Err("timed out".into())).map_err(|error: Failure| {
-                    let name = board_name(&self.control.cluster.state(), Some(node));
-                    format!("failed to update {name}: {}", chain(&*error))
-                })?;
+            target = os::updates::stage(self.control, node).await.map_err(|error| {
+                let name = board_name(&self.control.cluster.state(), Some(node));
+                format!("failed to update {name}: {error}")
+            })?;
             nodes.insert(node);
         }
         let start = OsRolloutCommand::Start { target, nodes: nodes.clone() };
@@ -186,10 +129,4 @@ impl Updates<'_> {
             self.offers.send_modify(|offers| offers.installing = nodes);
         }
     }
-}
-
-/// The version of each Ready node.
-fn versions(state: &ClusterState) -> BTreeMap<NodeId, String> {
-    let ready = state.task_nodes().filter(|node| node.status.state == NodeState::Ready);
-    ready.map(|node| (node.id, node.description.engine_version.clone())).collect()
 }

@@ -98,6 +98,8 @@ class Appliances:
                 body = {"is_appliance": True, "version": "0.1.0", "slot": "a", "staged": self.staged.get(node)}
             case ["GET", "os", "offers"]:
                 body = {self.offered: "0.2.0"}
+            case ["GET", "os", "updates"]:
+                body = {"version": "0.2.0", "nodes": [self.offered]}
             case ["GET", "os", "rollout"]:
                 body = {"rollout": self.rollout}
             case ["POST", "os"] if not self.is_file_valid:

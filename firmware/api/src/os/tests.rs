@@ -1,6 +1,8 @@
 use bramble_api_types::os::{OsProgress, OsStatus};
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::fixture::{World, node_id};
+use crate::fixture::{FakeBoard, World, node_id};
 
 fn lines(body: &[u8]) -> Vec<OsProgress> {
     let text = String::from_utf8_lossy(body);
@@ -69,35 +71,73 @@ async fn staging_on_a_linux_host_is_refused_from_any_node() {
     }
 }
 
-#[tokio::test]
-async fn an_offered_update_is_staged_without_revealing_its_url() {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+/// An index whose only file is `an update`.
+fn index(version: &str, key: &minisign::SecretKey) -> String {
+    let sha256 = "10dfa417e061a847d0d827644647b50176b24f5da06b4474ad3895e8f16b599d";
+    let entry = json!({"file": "os.bup", "content": {"bytes": 9, "sha256": sha256}});
+    let index = json!({"version": version, "notes": "Fixes", "boards": {"rpi": entry}});
+    let index: bramble_update::Index = serde_json::from_value(index).unwrap();
+    let sign = |bytes: &[u8]| {
+        Ok(minisign::sign(None, key, std::io::Cursor::new(bytes), None, None)
+            .unwrap()
+            .into_string())
+    };
+    index.write(sign).unwrap()
+}
 
-    let world = World::new(2);
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let url = format!("http://{}/os.bup?token=hidden", listener.local_addr().expect("an address"));
+/// Answers each request with the next file if it names that file, and returns the index's URL.
+async fn serve(files: Vec<(&'static str, String)>) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/os/index?token=hidden", listener.local_addr().unwrap());
     tokio::spawn(async move {
-        for status in ["200 OK", "404 Not Found"] {
-            let (mut stream, _) = listener.accept().await.expect("a client");
+        for (name, body) in files {
+            let (mut stream, _) = listener.accept().await.unwrap();
             let mut head = Vec::new();
             while !head.ends_with(b"\r\n\r\n") {
-                head.push(stream.read_u8().await.expect("a request"));
+                head.push(stream.read_u8().await.unwrap());
             }
-            let response = format!("HTTP/1.1 {status}\r\nContent-Length: 9\r\n\r\nan update");
-            stream.write_all(response.as_bytes()).await.expect("the client waits");
+            assert!(head.starts_with(format!("GET /os/{name}?token=hidden ").as_bytes()));
+            let response =
+                format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            stream.write_all(response.as_bytes()).await.unwrap();
         }
     });
-    world.control(1).os_offer.send_modify(|offer| {
-        offer.url = url;
-        offer.versions.insert(node_id(2), "9.2.0".to_owned());
-    });
-    let (client, id) = (world.board(2), node_id(2).to_string());
-    assert_eq!(client.get("/bramble/os/offers").await.json(), serde_json::json!({id: "9.2.0"}));
-    let refused = client.send("POST", "/bramble/os/offers/board1/stage", Vec::new()).await;
-    assert_eq!(refused.status, 409);
-    let staged = client.send("POST", "/bramble/os/offers/board2/stage", Vec::new()).await;
-    assert_eq!(lines(&staged.body), [OsProgress::Staged { version: "9.2.0".to_owned() }]);
-    let failed = client.send("POST", "/bramble/os/offers/board2/stage", Vec::new()).await;
-    let text = String::from_utf8_lossy(&failed.body);
-    assert!(text.contains("failed to download") && !text.contains("hidden"), "{text}");
+    url
+}
+
+#[tokio::test]
+async fn only_a_signed_newer_and_intact_update_is_staged() {
+    let [own, other] = [(); 2].map(|()| minisign::KeyPair::generate_unencrypted_keypair().unwrap());
+    let (world, trusted_keys) = (World::new(3), vec![own.pk.to_box().unwrap().into_string()]);
+    world.add_board(2, FakeBoard { trusted_keys, ..FakeBoard::new(2) });
+    world.lead(Some(1));
+    let url = serve(vec![
+        ("index", index("9.2.0", &other.sk)),
+        ("index", index("9.2.0", &other.sk)),
+        ("index", index("0.1.5", &own.sk)),
+        ("index", index("9.2.0", &own.sk)),
+        ("os.bup", "an update".to_owned()),
+        ("os.bup", "an Update".to_owned()),
+    ])
+    .await;
+    world.control(1).os_offer.send_modify(|offer| offer.configured_url = Some(url));
+    let (client, [first, second]) = (world.board(2), [1, 2].map(|it| node_id(it).to_string()));
+    let check = async || client.send("POST", "/bramble/os/updates/check", Vec::new()).await.json();
+    let stage = async || client.send("POST", "/bramble/os/offers/board2/stage", Vec::new()).await;
+
+    assert!(check().await["error"].to_string().contains("not signed"));
+    assert_eq!(stage().await.status, 409);
+    assert_eq!(check().await["nodes"], json!([first]));
+    assert_eq!(stage().await.status, 409, "board2 runs 0.2.0");
+    assert_eq!(check().await["notes"], "Fixes");
+    assert_eq!(
+        client.get("/bramble/os/offers").await.json(),
+        json!({first: "9.2.0", second: "9.2.0"})
+    );
+    assert_eq!(lines(&stage().await.body), [OsProgress::Staged { version: "9.2.0".to_owned() }]);
+    assert!(String::from_utf8_lossy(&stage().await.body).contains("does not match the hash"));
+
+    let offline = check().await;
+    assert!(offline["error"].is_string() && offline["checked_at"].is_string(), "{offline}");
+    assert!(!offline.to_string().contains("hidden"), "{offline}");
 }

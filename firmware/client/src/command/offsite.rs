@@ -73,9 +73,9 @@ struct Enable {
     /// Cron schedule
     #[arg(long, default_value = "0 3 * * *")]
     schedule: String,
-    /// Time zone of the schedule
-    #[arg(long, value_name = "ZONE", default_value = "UTC")]
-    time_zone: String,
+    /// Time zone of the schedule (default: the cluster's)
+    #[arg(long, value_name = "ZONE")]
+    time_zone: Option<String>,
     /// Number of recent backups to keep
     #[arg(long, value_name = "N", default_value_t = 7)]
     keep: u32,
@@ -183,7 +183,7 @@ impl Enable {
         let settings = OffsiteSettings {
             repository: self.connection.read()?.context("specify a repository")?,
             schedule: self.schedule,
-            time_zone: self.time_zone,
+            time_zone: self.time_zone.unwrap_or_default(),
             keep: self.keep,
             keep_weekly: self.keep_weekly,
             append_only: self.append_only,
@@ -267,7 +267,10 @@ fn describe(status: &OffsiteStatus) -> String {
     let mut rows = vec![
         ("Repository:", settings.repository.address.clone()),
         ("Image:", settings.repository.image.clone()),
-        ("Schedule:", format!("{} {}", settings.schedule, settings.time_zone)),
+        (
+            "Schedule:",
+            format!("{} {}", settings.schedule, super::settings::zone_name(&settings.time_zone)),
+        ),
         ("Retention:", retention),
         ("State:", if status.running { "running" } else { "idle" }.to_owned()),
         ("Last backup:", last.unwrap_or_else(|| "none".to_owned())),

@@ -2,6 +2,7 @@
 
 mod download;
 mod local;
+mod offer;
 mod rollout;
 mod send;
 
@@ -25,7 +26,13 @@ pub enum Os {
         #[command(flatten)]
         format: ListFormat,
     },
-    /// Upload an OS update and roll it out one node at a time
+    /// Check for a newer OS
+    Check {
+        /// Show the result of the last check instead
+        #[arg(long)]
+        cached: bool,
+    },
+    /// Roll out the offered OS update, or an update file, one node at a time
     Update(Update),
     /// Show the progress of the OS rollout until it ends
     Watch,
@@ -42,9 +49,9 @@ pub enum Os {
 /// Send an update to the boards, and let one after the other try it.
 #[derive(Debug, Args)]
 pub struct Update {
-    /// Path or HTTP(S) URL of the update file (*.bup)
+    /// Path or HTTP(S) URL of the update file (*.bup; default: the offered update)
     #[arg(value_name = "FILE|URL")]
-    source: String,
+    source: Option<String>,
     /// Update only this node (repeatable)
     #[arg(short, long = "board", value_name = "NODE")]
     boards: Vec<String>,
@@ -57,6 +64,7 @@ impl Os {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         match self {
             Self::Status { format } => status(client, &format).await,
+            Self::Check { cached } => offer::check(client, cached).await.map(drop),
             Self::Update(update) => update.run(client).await,
             Self::Watch => rollout::watch(client, rollout::status(client).await?).await,
             Self::Cancel => rollout::cancel(client).await,
@@ -142,30 +150,57 @@ async fn status(client: &Client, format: &ListFormat) -> Result<()> {
     table.print(format)
 }
 
+/// Staging would replace the version that the rollout is about to boot.
+async fn refuse_other_rollout(client: &Client, version: &str) -> Result<()> {
+    if let Some(active) = rollout::status(client).await?.and_then(|status| status.rollout)
+        && active.state.is_active()
+        && active.version != version
+    {
+        bail!("a rollout of {} is in progress: run `bramble os cancel` first", active.version);
+    }
+    Ok(())
+}
+
 impl Update {
     async fn run(self, client: &Client) -> Result<()> {
+        let Some(source) = &self.source else { return self.install_offer(client).await };
         let downloaded;
-        let file = match download::is_url(&self.source) {
+        let file = match download::is_url(source) {
             true => {
-                downloaded = download::fetch(&self.source).await?;
+                downloaded = download::fetch(source).await?;
                 downloaded.path().to_owned()
             }
-            false => PathBuf::from(&self.source),
+            false => PathBuf::from(source),
         };
         let update = send::UpdateFile::open(&file).await?;
         let version = update.header.version.to_string();
-        // An upload would replace the version that the rollout is about to boot.
-        if let Some(active) = rollout::status(client).await?.and_then(|status| status.rollout)
-            && active.state.is_active()
-            && active.version != version
-        {
-            bail!("a rollout of {} is in progress: run `bramble os cancel` first", active.version);
-        }
+        refuse_other_rollout(client, &version).await?;
         let entries = entries(client).await?;
         let targets = self.targets(client, &entries).await?;
         for entry in &targets {
             update.send(client, &entry.node.id, entry.name(), entry.system.as_ref().ok()).await?;
         }
+        self.roll_out(client, version, &targets).await
+    }
+
+    async fn install_offer(&self, client: &Client) -> Result<()> {
+        let offer = offer::check(client, false).await?;
+        let entries = entries(client).await?;
+        let mut targets = self.targets(client, &entries).await?;
+        targets.retain(|entry| offer.nodes.contains(&entry.node.id));
+        let Some(version) = offer.version.filter(|_| !targets.is_empty()) else {
+            return print("There is no update to install.\n");
+        };
+        refuse_other_rollout(client, &version).await?;
+        for entry in &targets {
+            if !entry.system.as_ref().is_ok_and(|system| system.staged.as_ref() == Some(&version)) {
+                offer::stage(client, &entry.node.id, entry.name()).await?;
+            }
+        }
+        self.roll_out(client, version, &targets).await
+    }
+
+    async fn roll_out(&self, client: &Client, version: String, targets: &[&Entry]) -> Result<()> {
         let nodes: Vec<String> = targets.iter().map(|entry| entry.node.id.clone()).collect();
         match self.send_only {
             true => Ok(()),

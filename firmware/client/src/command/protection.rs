@@ -30,7 +30,7 @@ pub struct BackupOptions {
     /// Backup schedule in cron syntax (default: "0 3 * * *")
     #[arg(long, value_name = "SCHEDULE")]
     schedule: Option<String>,
-    /// Time zone of the schedule (default: UTC)
+    /// Time zone of the schedule (default: the cluster's)
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
     /// Backup target, such as nas:home (default, or "": the volume `backups` on another node)

@@ -114,7 +114,7 @@ impl RegistryAuth {
     }
 }
 
-fn read_password(is_piped: bool) -> Result<String> {
+pub(super) fn read_password(is_piped: bool) -> Result<String> {
     if !is_piped {
         ensure!(io::stdin().is_terminal(), "cannot prompt for the password: use --password-stdin");
         return rpassword::prompt_password("Password: ").context("cannot read the password");

@@ -106,7 +106,7 @@ pub fn status(control: &Control) -> OffsiteStatus {
     };
     OffsiteStatus {
         settings: Some(OffsiteSettings { repository, ..offsite.settings.clone() }),
-        running: planner::is_due(offsite, now),
+        running: planner::is_due(offsite, state.settings().zone_history(), now),
         requested: offsite.requested.0,
         answered: offsite.report.answered.0,
         last_backup: history.file.clone(),
@@ -114,7 +114,7 @@ pub fn status(control: &Control) -> OffsiteStatus {
         added_bytes: history.bytes,
         incomplete: history.failures > 0 && history.error.is_none(),
         error: history.error.clone(),
-        warnings: planner::warnings(offsite, now),
+        warnings: planner::warnings(offsite, state.settings().zone_history(), now),
     }
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn metrics(state: &ClusterState, now: Timestamp) -> Vec<Metric> {
         )
         .with(&[], whole(succeeded.as_millis() / 1_000)),
         Metric::gauge("bramble_offsite_warnings", "Number of warnings about off-site backups.")
-            .with(&[], whole(planner::warnings(offsite, now).len() as u64)),
+            .with(&[], whole(planner::warnings(offsite, state.settings().zone_history(), now).len() as u64)),
     ]
 }
 

@@ -108,8 +108,9 @@ pub async fn claim(
         return Err(already());
     }
     let spec = request.spec(&ClusterSpec::default())?;
-    // The floating IP from `bramble.toml` stays.
-    let spec = ClusterSpec { shared_address: cluster.spec.shared_address, ..spec };
+    // The floating IP from `bramble.toml` and the settings stay.
+    let ClusterSpec { shared_address, settings, .. } = cluster.spec.clone();
+    let spec = ClusterSpec { shared_address, settings, ..spec };
     control.cluster.change(Command::UpdateCluster { version: cluster.version, spec }).await?;
     let availability = request.availability()?;
     members::pin(control, &state, node, Role::Manager, availability).await?;

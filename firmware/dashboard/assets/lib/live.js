@@ -121,6 +121,12 @@ export const hasSnapshot = () => tables.cluster.value.size > 0;
 /** @type {() => Cluster} */
 export const cluster = () => tables.cluster.value.get('') ?? { has_quorum: false };
 
+/** The zone of schedules that name none. @type {() => string} */
+export const clusterZone = () => cluster().time_zone ?? 'UTC';
+
+/** The zone for a new schedule: none if the cluster has one, or else the browser's. @type {() => string} */
+export const initialZone = () => (cluster().time_zone ? '' : Intl.DateTimeFormat().resolvedOptions().timeZone);
+
 /** Whether the state is known to be up to date. @type {() => boolean} */
 export const isCurrent = () => connection.value === 'open' && cluster().has_quorum;
 

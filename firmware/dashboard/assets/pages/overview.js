@@ -8,22 +8,26 @@ import { useSurvival } from '../ui/applications.js';
 import { Activity, Ago, Badge, Button, Card, html, NodeMeters, PageHeader } from '../ui.js';
 import { PendingNodes, Problems, Stat } from '../ui.js';
 import { Applications, applications, FirstSteps, NEW_STACK } from './overview/applications.js';
+import { LastCheck, OsOffer, useOsUpdates } from './overview/os-offer.js';
 import { ProtectionNotice } from './overview/protection.js';
 
 /** @import {Node, View} from '../lib/types.js' */
 
 /** The temperature at which a Raspberry Pi starts to throttle. */
 const HOT_CELSIUS = 80;
+const UPDATES_INTERVAL = 30_000;
 
 /** @type {() => View} */
 export default function Overview() {
   const total = services().length;
+  const updates = useOsUpdates(UPDATES_INTERVAL).data;
   return html`
     <${PageHeader} title="Overview" subtitle="${count(total, 'service')} on ${count(nodes().length, 'node')}">
       ${total > 0 && html`<${Button} changes kind="primary" icon="plus" href=${NEW_STACK}>New stack<//>`}
     <//>
     <${PendingNodes} />
     <${Problems} problems=${openProblems()} />
+    <${OsOffer} updates=${updates} />
     ${total > 0 && html`<${ProtectionNotice} /><${Summary} />`}
     <div class="overview">
       <${total > 0 ? Applications : FirstSteps} />
@@ -32,6 +36,7 @@ export default function Overview() {
           <ul class="overview-nodes">${nodes().map((it) => html`<${NodeSummary} key=${it.id} node=${it} />`)}</ul>
         <//>
         ${total > 0 && html`<${Card} title="Recent activity"><${Activity} limit=${6} /><//>`}
+        <${LastCheck} updates=${updates} />
       </div>
     </div>`;
 }

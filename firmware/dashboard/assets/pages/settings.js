@@ -1,16 +1,20 @@
-// Settings: the cluster, ingress, registries, and who has access.
+// Settings: the cluster, ingress, registries, MQTT, OS updates, and who has access.
 
 import { href } from '../lib/router.js';
 import { html, PageHeader, Tabs } from '../ui.js';
 import { Access } from './settings/access.js';
 import { General } from './settings/general.js';
 import { Ingress } from './settings/ingress.js';
+import { Mqtt } from './settings/mqtt.js';
 import { Registries } from './settings/registries.js';
+import { Updates } from './settings/updates.js';
 
 const SECTIONS = [
   { id: 'general', label: 'General', Content: General },
   { id: 'ingress', label: 'Ingress', Content: Ingress },
   { id: 'registries', label: 'Registries', Content: Registries },
+  { id: 'mqtt', label: 'MQTT', Content: Mqtt },
+  { id: 'updates', label: 'Updates', Content: Updates },
   { id: 'access', label: 'Password and access', Content: Access },
 ];
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bramble_cluster::{
     AssignedTask, ClusterState, Labels, MountKind, NetworkMap, PROBLEMS_LABEL, ServiceSpec,
     TaskSpec,
+    settings::{MQTT_OVERRIDE_LABEL, MQTT_PASSWORD, MQTT_USERNAME, Settings},
 };
 use bramble_config::Config;
 use bramble_containers::Volume;
@@ -18,7 +19,8 @@ const VALUE_BYTES_MIN: usize = 4;
 /// The shortest word of a longer value that is taken for a credential.
 const WORD_BYTES_MIN: usize = 8;
 /// Labels that Bramble or Docker sets to text that the report shows anyway.
-const PUBLIC_LABELS: [&str; 5] = [
+const PUBLIC_LABELS: [&str; 6] = [
+    MQTT_OVERRIDE_LABEL,
     PROBLEMS_LABEL,
     "board.model",
     "com.docker.stack.namespace",
@@ -73,6 +75,7 @@ impl Sensitive {
             self.add_service(&service.spec);
             service.previous_spec.iter().for_each(|spec| self.add_service(spec));
         }
+        self.add_settings(state.settings());
         state.registry_logins().values().for_each(|login| self.add_login(&login.credentials));
         state.tasks().values().for_each(|task| self.add_task(&task.spec));
         for document in state.documents().values() {
@@ -84,6 +87,7 @@ impl Sensitive {
 
     pub(super) fn add_network_map(&mut self, map: &NetworkMap) {
         self.names.extend(map.boards.values().map(|node| node.hostname.clone()));
+        self.add_settings(&map.settings);
         self.names.extend(map.services.values().cloned());
         map.volumes.values().for_each(|volume| self.add_labels(&volume.copy.labels));
     }
@@ -126,6 +130,11 @@ impl Sensitive {
         self.add_labels(&spec.labels);
         self.add_task(&spec.task);
         self.add_login(&spec.registry_login);
+    }
+
+    fn add_settings(&mut self, settings: &Settings) {
+        self.credentials.extend(settings.get(MQTT_PASSWORD).map(str::to_owned));
+        self.add(settings.get(MQTT_USERNAME).unwrap_or_default());
     }
 
     fn add_login(&mut self, login: &[u8]) {

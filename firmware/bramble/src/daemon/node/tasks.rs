@@ -114,7 +114,7 @@ pub(super) fn follow_settings(
             time_zone::follow(agent.clone(), daemon.data_dir.clone(), warnings.clone()).map(Ok),
         );
     }
-    if let Some(zone) = config.time.initial_zone.clone() {
+    if let Some(zone) = config.time.initial_zone() {
         tasks.spawn(time_zone::initialize(Arc::clone(control), zone).err_into());
     }
     let url = config.mqtt.as_ref().and_then(|mqtt| mqtt.updates.clone());

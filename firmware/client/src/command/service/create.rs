@@ -18,6 +18,7 @@ use crate::{
     command::{
         output::{print, warn},
         registry::RegistryAuth,
+        settings,
         values::{
             document::{config, secret},
             environment, environment_file, host, labels,
@@ -48,7 +49,7 @@ pub struct Create {
     /// Set a service label
     #[arg(short, long = "label", value_name = "KEY=VALUE")]
     labels: Vec<String>,
-    /// Cron schedule for a job, such as "0 3 * * *", in this computer's time zone
+    /// Cron schedule for a job, such as "0 3 * * *", in the cluster's time zone or else this computer's
     #[arg(long, value_name = "SCHEDULE")]
     schedule: Option<String>,
     #[command(flatten)]
@@ -142,7 +143,12 @@ struct Lists {
 
 impl Create {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let (wait, auth, spec) = (self.wait, self.auth, self.into_spec()?);
+        let uses_local_zone =
+            self.schedule.is_some() && settings::time_zone(client).await.is_none();
+        let (wait, auth, mut spec) = (self.wait, self.auth, self.into_spec()?);
+        if uses_local_zone && let Some(zone) = time_zone() {
+            spec.labels.entry(TIME_ZONE_LABEL.to_owned()).or_insert(zone);
+        }
         auth.store(client, &[&spec.task_template.container_spec.image]).await?;
         let created: ServiceCreated = client.post("/services/create", &Query::new(), &spec).await?;
         warn(&created.warnings);
@@ -166,9 +172,6 @@ impl Create {
         };
         if let Some(schedule) = self.schedule {
             spec.labels.insert(SCHEDULE_LABEL.to_owned(), schedule);
-            if let Some(zone) = time_zone() {
-                spec.labels.insert(TIME_ZONE_LABEL.to_owned(), zone);
-            }
         }
         spec.task_template.container_spec.image = self.image;
         spec.task_template.container_spec.args = self.args;

@@ -43,7 +43,7 @@ pub enum Updates {
         /// Daily period in which an update may start, such as 02:00-05:00
         #[arg(long, value_name = "START-END")]
         window: Option<String>,
-        /// Time zone of the window, such as Europe/Berlin (default: UTC)
+        /// Time zone of the window, such as Europe/Berlin (default: the cluster's)
         #[arg(long, value_name = "ZONE", requires = "window")]
         time_zone: Option<String>,
         /// Time for which an image must have been available (default: 72h)
@@ -89,7 +89,7 @@ impl Updates {
                 else {
                     return print(&format!("Unattended updates of {name} are off\n"));
                 };
-                let zone = if time_zone.is_empty() { "UTC" } else { &time_zone };
+                let zone = crate::command::settings::zone_name(&time_zone);
                 let delay = format_duration(Duration::from_secs(delay_seconds.unwrap_or(0).into()));
                 print(&format!(
                     "Unattended updates of {name} start in {window} {zone}, {delay} after an image is first seen\n"

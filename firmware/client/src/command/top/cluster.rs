@@ -43,7 +43,7 @@ impl Cluster {
         for (key, value) in change.put {
             match split(&key) {
                 ("cluster", _) => {
-                    let live::Cluster { has_quorum, problems } = read(&value)?;
+                    let live::Cluster { has_quorum, problems, .. } = read(&value)?;
                     (self.has_quorum, self.problems) = (has_quorum, problems);
                 }
                 ("board", id) => drop(self.boards.insert(id.to_owned(), read(&value)?)),

@@ -59,7 +59,7 @@ pub(super) async fn back_up(
         }
     }
     let manifest = Manifest::default();
-    let is_retry = is_retry(offsite, (control.cluster.now)());
+    let is_retry = is_retry_due(control, offsite);
     let mut draft = Draft {
         control,
         remote,
@@ -106,6 +106,10 @@ pub(super) async fn back_up(
     let failure = deleted.await.err();
     finished.warnings.extend(failure.map(|error| format!("old backups were not deleted: {error}")));
     Ok(finished)
+}
+
+fn is_retry_due(control: &Control, offsite: &Offsite) -> bool {
+    is_retry(offsite, control.cluster.state().settings().zone_history(), (control.cluster.now)())
 }
 
 fn finished(

@@ -47,7 +47,11 @@ async fn schedule(control: &Arc<Control>) -> Infallible {
     loop {
         let offsite = control.cluster.state().offsite().cloned();
         if let Some(offsite) = &offsite
-            && is_due(offsite, (control.cluster.now)())
+            && is_due(
+                offsite,
+                control.cluster.state().settings().zone_history(),
+                (control.cluster.now)(),
+            )
         {
             attempt(control, offsite).await;
         }
@@ -58,7 +62,18 @@ async fn schedule(control: &Arc<Control>) -> Infallible {
 async fn monitor(control: &Control, warn: &impl Fn(Vec<String>)) -> Infallible {
     loop {
         let offsite = control.cluster.state().offsite().cloned();
-        warn(offsite.iter().flat_map(|it| warnings(it, (control.cluster.now)())).collect());
+        warn(
+            offsite
+                .iter()
+                .flat_map(|it| {
+                    warnings(
+                        it,
+                        control.cluster.state().settings().zone_history(),
+                        (control.cluster.now)(),
+                    )
+                })
+                .collect(),
+        );
         wait_for_change(control, offsite.as_ref()).await;
     }
 }

@@ -50,9 +50,13 @@ pub async fn list(
     let describe = |Offer { mut listed, candidate }| {
         let stack = state.stacks().get(&listed.stack).filter(|it| it.updates.window.is_some());
         let decision = stack.and_then(|stack| match &candidate {
-            Some((image, _)) => {
-                Some(decide(&stack.updates, image, blocker(&state, &stack.name), now))
-            }
+            Some((image, _)) => Some(decide(
+                &stack.updates,
+                image,
+                blocker(&state, &stack.name),
+                state.settings().time_zone(),
+                now,
+            )),
             None => {
                 listed.major_tag.as_ref().map(|_| Decision::Skip("it is another major version"))
             }

@@ -155,8 +155,10 @@ impl Check {
     fn due(&self, control: &Control, name: &str) -> Vec<(Candidate, ImageChange)> {
         let (state, now) = (control.cluster.state(), (control.cluster.now)());
         let Some(stack) = state.stacks().get(name) else { return Vec::new() };
-        let is_due =
-            |image| decide(&stack.updates, image, blocker(&state, name), now) == Decision::Install;
+        let is_due = |image| {
+            decide(&stack.updates, image, blocker(&state, name), state.settings().time_zone(), now)
+                == Decision::Install
+        };
         self.candidates.iter().filter(|(image, _)| is_due(image)).cloned().collect()
     }
 

@@ -2,12 +2,13 @@
 
 import { del, post } from '../../lib/api.js';
 import { reloadProtection, useProtection } from '../../lib/protection.js';
+import { clusterZone, initialZone } from '../../lib/live.js';
 import {
   Badge, Button, Card, confirm, Facts, FormDialog, html, Notice, Resource, TextField, toast, useState,
 } from '../../ui.js';
 import { useFields } from '../settings/editing.js';
 import { nodeOptions } from './model.js';
-import { DAILY, describeSchedule, localZone, ScheduleField } from './schedule.js';
+import { DAILY, describeSchedule, ScheduleField } from './schedule.js';
 import { TargetField } from './target.js';
 
 /** @import {BackupSettings} from '../../lib/protection.js' */
@@ -29,7 +30,7 @@ export function AutomaticDialog({ settings, onClose }) {
   const [target, setTarget] = useState(settings?.Target ?? '');
   const [values, bind] = useFields({
     keep: String(settings?.Keep ?? DEFAULT_KEEP),
-    zone: settings ? (settings.TimeZone ?? 'UTC') : localZone(),
+    zone: settings ? (settings.TimeZone ?? '') : initialZone(),
   });
   /** @type {() => Promise<void>} */
   const save = async () => {
@@ -43,7 +44,7 @@ export function AutomaticDialog({ settings, onClose }) {
     disabled=${lacksTarget(target)} onSubmit=${save} onClose=${onClose}>
     <p>This covers every application without a schedule of its own, including those that you add later.</p>
     <${ScheduleField} value=${schedule} onChange=${setSchedule} />
-    <${TextField} label="Time zone" required ...${bind('zone')} />
+    <${TextField} label="Time zone" placeholder=${clusterZone()} ...${bind('zone')} />
     <${TargetField} value=${target} onChange=${setTarget} />
     ${lacksTarget(target) && html`<${NoTarget} />`}
     ${node && html`<${Notice} tone="warning">Applications on ${node} would lose their backups with their data.<//>`}

@@ -2,7 +2,7 @@
 // they go into a Compose file of their own, which is merged with the others.
 
 import { get, post, url } from '../../lib/api.js';
-import { service, stacks } from '../../lib/live.js';
+import { clusterZone, initialZone, service, stacks } from '../../lib/live.js';
 import { href } from '../../lib/router.js';
 import {
   Button, Code, confirm, Dialog, FormDialog, html, Notice, Resource, SelectField, TextField, toast, useResource,
@@ -34,10 +34,7 @@ const PRESETS = [
 export const scheduleLabel = (when) => PRESETS.find(({ value }) => value === when)?.label ?? when;
 
 /** @type {(when: string, zone: ?string) => string} */
-export const describeSchedule = (when, zone) => `${scheduleLabel(when)} (${zone || 'UTC'})`;
-
-/** @type {() => string} */
-export const localZone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;
+export const describeSchedule = (when, zone) => `${scheduleLabel(when)} (${zone || clusterZone()})`;
 
 /** @type {(name: string, signal?: AbortSignal) => Promise<Owner>} */
 async function loadOwner(name, signal) {
@@ -136,7 +133,7 @@ function initialLabels(volume, labels) {
     [WHEN]: labels[WHEN] ?? DAILY,
     [TARGET]: labels[TARGET] ?? targetOptions(volume)[0]?.value ?? '',
     [KEEP]: labels[KEEP] ?? '7',
-    [ZONE]: labels[ZONE] ?? (hasSchedule ? 'UTC' : localZone()),
+    [ZONE]: labels[ZONE] ?? (hasSchedule ? '' : initialZone()),
   };
 }
 
@@ -164,7 +161,7 @@ function ScheduleForm({ volume, storage, owner, onClose }) {
       <div class="column">
         <${TextField} label="Backups to keep" type="number" min="1" max="1000" required hint="Older ones are deleted."
           value=${labels[KEEP]} onInput=${set(KEEP)} />
-        <${TextField} label="Time zone" required value=${labels[ZONE]} onInput=${set(ZONE)} />
+        <${TextField} label="Time zone" placeholder=${clusterZone()} value=${labels[ZONE]} onInput=${set(ZONE)} />
       </div>`}
     ${service(owner.name)?.stack && html`<p class="muted small">
       ${owner.stack && `Saved in the stack as ${owner.stack.file}. `}

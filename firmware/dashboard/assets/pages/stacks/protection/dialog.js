@@ -2,12 +2,12 @@
 
 import { get, post, url } from '../../../lib/api.js';
 import { bytes, duration, errorText } from '../../../lib/format.js';
-import { servicesOf } from '../../../lib/live.js';
+import { clusterZone, initialZone, servicesOf } from '../../../lib/live.js';
 import { protection, protectionOf } from '../../../lib/protection.js';
 import {
   Checkbox, ErrorState, Facts, FormDialog, html, Loading, Notice, SelectField, useRef, useResource, useState,
 } from '../../../ui.js';
-import { describeSchedule, localZone, ScheduleField, scheduleLabel } from '../../storage/schedule.js';
+import { describeSchedule, ScheduleField, scheduleLabel } from '../../storage/schedule.js';
 import { TargetField } from '../../storage/target.js';
 import { protect } from './runs.js';
 
@@ -39,7 +39,7 @@ function requestOf({ mounts, replicate, schedule, target }) {
   /** @type {(treatment: string) => string[]} */
   const named = (treatment) => [...mounts.keys()].filter((name) => mounts.get(name) === treatment);
   return {
-    Backup: { Schedule: schedule?.trim(), TimeZone: schedule === null ? null : localZone(), Target: target?.trim() },
+    Backup: { Schedule: schedule?.trim(), TimeZone: schedule === null ? null : initialZone(), Target: target?.trim() },
     Replicate: replicate,
     Exclude: named('exclude'),
     Caches: named('cache'),
@@ -139,9 +139,9 @@ export function ProtectDialog({ name, onClose }) {
   const labels = useResource(() => ownSchedule(name)).data;
   /** @type {(changes: Partial<Choices>) => void} */
   const choose = (changes) => setChoices((current) => ({ ...current, ...changes }));
-  const inheritedZone = isProtected ? null : (inherited?.TimeZone ?? 'UTC');
-  const chosenZone = choices.schedule === null ? inheritedZone : localZone();
-  const zone = labels ? (labels['bramble.time-zone'] ?? 'UTC') : chosenZone;
+  const inheritedZone = isProtected ? null : (inherited?.TimeZone || clusterZone());
+  const chosenZone = choices.schedule === null ? inheritedZone : initialZone() || clusterZone();
+  const zone = labels ? (labels['bramble.time-zone'] || clusterZone()) : chosenZone;
   const mayReplicate = choices.replicate !== null || ['', TURNED_OFF].includes(shown?.ReplicationUnavailable ?? '');
   const unchanged = isProtected ? 'As before' : inherited?.Target && `As for all applications: ${inherited.Target}`;
   const submit = shown?.DowntimeSeconds ? 'Stop once and protect' : 'Protect';

@@ -2,6 +2,7 @@
 
 import { del, get, post, url } from '../../../lib/api.js';
 import { duration } from '../../../lib/format.js';
+import { clusterZone, initialZone } from '../../../lib/live.js';
 import { Button, Card, Facts, FormDialog, html, Resource, TextField, useResource, useState } from '../../../ui.js';
 
 /**
@@ -26,7 +27,7 @@ export function UnattendedCard({ name, onChange }) {
       description="They stay within a major version, and never repeat an image that has failed.">
       <${Resource} of=${setting}>${(current) => (current
         ? html`<${Facts} items=${[
-          ['Window', `${current.Window} ${current.TimeZone || 'UTC'}`],
+          ['Window', `${current.Window} ${current.TimeZone || clusterZone()}`],
           ['Delay', `${duration(1000 * current.DelaySeconds)} after an image is first seen`],
         ]} />`
         : html`<p class="muted">Turned off.</p>`)}<//>
@@ -37,12 +38,12 @@ export function UnattendedCard({ name, onChange }) {
 /** @type {(props: {current: ?Setting, onSave: (next: Setting) => Promise<void>, onClose: () => void}) => View} */
 function WindowDialog({ current, onSave, onClose }) {
   const [period, setPeriod] = useState(current?.Window ?? '02:00-05:00');
-  const [zone, setZone] = useState(current?.TimeZone ?? Intl.DateTimeFormat().resolvedOptions().timeZone);
+  const [zone, setZone] = useState(current?.TimeZone ?? initialZone());
   const [hours, setHours] = useState(String(current ? current.DelaySeconds / HOUR_SECONDS : 72));
   const next = { Window: period.trim(), TimeZone: zone.trim(), DelaySeconds: Math.round(Number(hours) * HOUR_SECONDS) };
   return html`<${FormDialog} title="Unattended updates" submit="Save" onSubmit=${() => onSave(next)} onClose=${onClose}>
     <${TextField} label="Window" value=${period} onInput=${setPeriod} hint="When an update may start each day." />
-    <${TextField} label="Time zone" value=${zone} onInput=${setZone} placeholder="UTC" />
+    <${TextField} label="Time zone" value=${zone} onInput=${setZone} placeholder=${clusterZone()} />
     <${TextField} label="Delay in hours" type="number" min="0" step="any" required value=${hours} onInput=${setHours}
       hint="How long an image must have been available." />
   <//>`;

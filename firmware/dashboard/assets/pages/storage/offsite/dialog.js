@@ -1,10 +1,11 @@
 // Sets up off-site backups. Credentials travel only in the request's body, and the node never returns them.
 
+import { clusterZone, initialZone } from '../../../lib/live.js';
 import { Checkbox, FormDialog, html, Notice, Progress, SelectField, TextField, toast, useState } from '../../../ui.js';
 import { useFields } from '../../settings/editing.js';
 import { runStreamed } from '../progress.js';
 import { checkedKey, KeyChoice } from '../recovery-key.js';
-import { DAILY, localZone, ScheduleField } from '../schedule.js';
+import { DAILY, ScheduleField } from '../schedule.js';
 
 /** @import {View} from '../../../lib/types.js' */
 /** @import {Settings} from '../offsite.js' */
@@ -54,7 +55,7 @@ function initialValues(settings) {
   return {
     ...Object.fromEntries([...credentials, 'variables', 'authority'].map((name) => [name, ''])),
     address: Address.replace(/(?<=:\/\/)[^/@]*:\*\*\*@/, ''),
-    zone: settings ? settings.TimeZone || 'UTC' : localZone(),
+    zone: settings ? (settings.TimeZone ?? '') : initialZone(),
     keep: String(settings?.Keep ?? 7),
     weeks: String(settings?.KeepWeekly ?? 4),
     pause: String(settings?.MaxPauseSeconds ?? 300),
@@ -171,7 +172,7 @@ export function OffsiteDialog({ settings: current, onSaved, onClose }) {
       </div>
       <div class="column">
         <${ScheduleField} value=${schedule} onChange=${setSchedule} />
-        <${TextField} label="Time zone" required ...${bind('zone')} />
+        <${TextField} label="Time zone" placeholder=${clusterZone()} ...${bind('zone')} />
         <${Retention} bind=${bind} isAppendOnly=${isAppendOnly} onAppendOnly=${setAppendOnly} />
         <${MoreOptions} bind=${bind} backend=${backend} />
       </div>
