@@ -136,6 +136,22 @@ fn host_network_services_share_a_node_and_leave_it_together() {
 }
 
 #[test]
+fn why_asks_the_node_of_a_task_about_its_directories() {
+    let project = Project::new(2);
+    project.write("data/file", "sent\n");
+    project.run("chown -R 501:20 data");
+    // One of the two is not the leader.
+    for node in ["board1", "board2"] {
+        let service =
+            "image: busybox, user: '1000', volumes: [./data:/data], command: touch /data/new";
+        let deploy = format!("deploy: {{placement: {{constraints: [node.hostname=={node}]}}}}");
+        project.write("app.yaml", &format!("services: {{red: {{{service}, {deploy}}}}}"));
+        project.run(&format!("bramble stack deploy --detach -c app.yaml on{node}"));
+        project.await_output(&format!("bramble why on{node}"), "cannot write /data");
+    }
+}
+
+#[test]
 fn why_names_an_unwritable_directory_and_its_remedy_works() {
     let project = Project::new(1);
     let command = "sh -c 'touch /data/new && echo task >>/data/sub/file && exec sleep 1d'";

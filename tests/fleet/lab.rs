@@ -289,8 +289,17 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
+        // The supervisor restarts a daemon that panicked, so a test could pass all the same.
+        let panic = (1..=self.boards).find_map(|board| {
+            let log = std::fs::read(self.folder.join(board.to_string()).join("log")).ok()?;
+            let log = String::from_utf8_lossy(&log);
+            Some(log[log.find("panicked at")?..].lines().take(2).collect::<String>())
+        });
         let output = self.try_bramble(&["lab", "down"]);
-        if !std::thread::panicking() {
+        if std::thread::panicking() {
+            eprintln!("{}", panic.unwrap_or_default());
+        } else {
+            assert_eq!(panic, None);
             assert!(output.status.success(), "bramble lab down: {}", both(&output));
             assert!(!self.folder.exists(), "the lab's folder is left behind");
         }

@@ -67,7 +67,8 @@ impl Call {
     /// A `POST` request with a JSON body.
     pub fn post(path: impl Into<String>, body: &impl Serialize) -> Self {
         let call = Self {
-            body: serde_json::json!(body).to_string().into(),
+            // If JSON cannot express the body, the receiver refuses the empty request.
+            body: serde_json::to_vec(body).unwrap_or_default().into(),
             ..Self::new(Method::POST, path)
         };
         call.header(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))

@@ -39,8 +39,9 @@ pub struct Query {
     pub suffixes: BTreeSet<PathBuf>,
     /// The volume names and bind sources to measure.
     pub measured: BTreeSet<String>,
-    /// If set, the node reports only the mounts that this task could not write.
-    pub task: Option<TaskId>,
+    /// If set, the node reports only the mounts that this task could not write. The ID is
+    /// text, because a JSON number cannot hold it.
+    pub task: Option<String>,
 }
 
 /// One node's response.
@@ -143,7 +144,7 @@ pub(crate) async fn survey_node(
 /// Surveys this node.
 pub async fn report(control: &Control, query: Query) -> Report {
     let (keeper, mut volumes) = (control.engine.keeper(), Vec::new());
-    if let Some(task) = query.task {
+    if let Some(task) = query.task.as_ref().and_then(|id| id.parse::<TaskId>().ok()) {
         return Report {
             unwritable: Unwritable::of(keeper.layout(), task.into()),
             ..Report::default()
