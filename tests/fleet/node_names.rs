@@ -55,6 +55,10 @@ fn a_renamed_node_keeps_its_data_constraints_and_backups() {
     assert_refused(&lab, "node rename board1 board2", "still refers to attic");
     assert_refused(&lab, "node rename board1 a/b", "letters, digits");
     run(&lab, "node rename board1 cellar");
+    for node in ["attic", "cellar"] {
+        let release = format!("node update --label-rm bramble.former-names {node}");
+        assert_refused(&lab, &release, "service app still uses the name");
+    }
     lab.wait("the node knows its name", || {
         lab.get(2, "/info").is_some_and(|it| it["Name"] == "attic")
     });

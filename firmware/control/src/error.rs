@@ -74,8 +74,8 @@ pub enum ControlError {
     Standalone,
     /// The node is still discovering its cluster.
     #[error(
-        "This node is not a swarm manager. It is discovering nodes with the same cluster key in \
-         their bramble.toml. Wait, or use \"docker swarm init\" or \"docker swarm join\"."
+        "This node is not a swarm manager. It is discovering nodes, or waiting for approval on \
+         the cluster's dashboard. Wait, or use \"docker swarm init\" or \"docker swarm join\"."
     )]
     Discovering,
     /// Refused by this node, or by the node that the request was forwarded to.

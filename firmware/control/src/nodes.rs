@@ -12,7 +12,7 @@ use bramble_cluster::{
     Availability, ClusterState, Command, Feature, NodeId, NodeState, Role, Version, Vitals,
 };
 use bramble_manager::Leadership;
-use bramble_planner::node_changes::rename_obstacle;
+use bramble_planner::node_changes::{release_obstacle, rename_obstacle};
 
 use crate::{
     Control, ControlError, filters::Filters, leader, lookup, peer::Call, swarm::authority,
@@ -58,6 +58,9 @@ pub async fn update(
     if is_demoted && !state.task_nodes().any(|other| manages(other)) {
         let message = "attempting to demote the last manager of the swarm";
         return Err(ControlError::BadRequest(message.to_owned()));
+    }
+    if let Some(reason) = release_obstacle(&state, node, &spec) {
+        return Err(ControlError::Conflict(reason));
     }
     control.cluster.change(Command::UpdateNode { id: node.id, version, spec }).await?;
     Ok(())

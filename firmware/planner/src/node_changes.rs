@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    ClusterState, ConstraintOperator, Feature, MountKind, Node, NodeId, NodeState, Service, Volume,
-    VolumeState,
+    BACKUP_TARGET_LABEL, BackupTarget, ClusterState, ConstraintOperator, Feature, MountKind, Node,
+    NodeId, NodeSpec, NodeState, Service, Volume, VolumeState,
 };
 
 /// Why a node must not get this name. Whatever refers to its present name keeps working, but
@@ -45,6 +45,36 @@ pub fn rename_obstacle(state: &ClusterState, node: &Node, name: &str) -> Option<
             broken.value
         ))
     })
+}
+
+/// Why a node must keep a former name that its new spec lacks.
+pub fn release_obstacle(state: &ClusterState, node: &Node, spec: &NodeSpec) -> Option<String> {
+    let changed = Node { spec: spec.clone(), ..node.clone() };
+    let is_released = |name: &String| {
+        node.has_name(name)
+            && !changed.has_name(name)
+            && !state.nodes().values().any(|other| other.id != node.id && other.has_name(name))
+    };
+    state.services().values().find_map(|service| {
+        let name = names_used_by(state, service).find(is_released)?;
+        Some(format!(
+            "service {} still uses the name {name} in a constraint or backup target: change it to \
+             {} first",
+            service.spec.name, node.description.hostname
+        ))
+    })
+}
+
+/// The host names in a service's constraints and backup target.
+fn names_used_by(state: &ClusterState, service: &Service) -> impl Iterator<Item = String> {
+    let labels = state.backup_labels(service);
+    let target = match labels.get(BACKUP_TARGET_LABEL).and_then(|text| BackupTarget::parse(text)) {
+        Some(BackupTarget::Volume { node, .. }) => node,
+        _ => None,
+    };
+    let constraints = service.spec.task.placement.constraints.iter();
+    let by_name = constraints.filter(|it| it.attribute == "node.hostname");
+    by_name.map(|it| it.value.clone()).chain(target)
 }
 
 /// What the cluster would lose with a node, each with its remedy.
@@ -89,12 +119,11 @@ fn lost_name(state: &ClusterState, node: &Node) -> Option<String> {
         |name: &str| node.has_name(name) && !node.reported_name().eq_ignore_ascii_case(name);
     let by_disk = state.disks().iter().find_map(|(name, disk)| {
         let (_, host) = disk.node.as_ref()?;
-        is_lost(host).then(|| (format!("disk {name}"), host))
+        is_lost(host).then(|| (format!("disk {name}"), host.clone()))
     });
     let by_service = state.services().values().find_map(|service| {
-        let mut constraints = service.spec.task.placement.constraints.iter();
-        let found = constraints.find(|it| it.attribute == "node.hostname" && is_lost(&it.value))?;
-        Some((format!("service {}", service.spec.name), &found.value))
+        let name = names_used_by(state, service).find(|name| is_lost(name))?;
+        Some((format!("service {}", service.spec.name), name))
     });
     let (user, name) = by_disk.or(by_service)?;
     Some(format!("{user} depends on its name {name}: give it that name again when it rejoins"))

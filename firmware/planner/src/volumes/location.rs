@@ -205,10 +205,15 @@ impl<'a> Locator<'a> {
             return self.require(&mut Location::default(), local.as_slice());
         }
         let Some(node) = self.state.node(node) else { return Ok(()) };
-        // After a cluster restore, data whose hostname is gone may belong on any node without a copy.
+        // Where the cluster assigns names, a node that was removed can return under another name.
+        let may_succeed = |it: &Volume| {
+            self.state.removed_nodes().get(&it.node).is_some_and(|at| *at <= node.created_at)
+                && self.state.nodes().values().any(|node| !node.configured_name.is_empty())
+        };
+        // Then, and after a cluster restore, data whose hostname is gone may belong on this node.
         let is_unplaced = |it: &Volume| {
             local.is_none_or(|local| local.copy.is_empty)
-                && self.state.awaits_restore(it)
+                && (self.state.awaits_restore(it) || may_succeed(it))
                 && self.state.nodes().values().all(|node| node.description.hostname != it.hostname)
         };
         let mut former = self.volumes.named(&source.name).filter(|it| {

@@ -288,6 +288,22 @@ fn a_global_service_does_not_start_empty_on_a_replaced_card() {
 }
 
 #[test]
+fn a_global_service_does_not_start_empty_on_a_card_that_lost_its_assigned_name() {
+    let mut site = Site::new();
+    let agent =
+        site.deploy(ServiceSpec { mode: ServiceMode::Global, ..with("agent", 1, &["data"]) });
+    for (node, name) in [(2, "attic"), (3, "cellar")] {
+        site.world.apply(vec![Command::RenameNode(id(node), name.to_owned())]);
+    }
+    site.destroy(2);
+    site.boot(4, 2);
+    site.run();
+    assert_eq!(site.nodes(agent), [1, 3, 0]);
+    site.command(VolumeCommand::Discard { id: site.volume("data", 2).copy.id });
+    assert_eq!(site.nodes(agent), [1, 3, 4]);
+}
+
+#[test]
 fn replicas_keep_a_copy_per_node_and_scaling_down_keeps_the_first() {
     let mut site = Site::new();
     site.put(3, "data");
