@@ -80,13 +80,11 @@ fn cargo_build(program: &str, targets: &[&str], profile: &str) -> Result<()> {
     Ok(())
 }
 
-/// Prepares a cargo command for a program.
+/// Prepares a cargo command for a program. Both programs are built with the default features, so
+/// that they share every library; `bramble-init` does not link the CLI.
 fn cargo(verb: &str, program: &str, targets: &[&str], profile: &str) -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args([verb, "--package", "bramble", "--bin", program, "--profile", profile]);
-    if program == CARD {
-        cargo.arg("--no-default-features");
-    }
     cargo.args(["--config", STATIC]);
     if profile == "release" {
         cargo.args(["--config", MERGE_FUNCTIONS]);
@@ -151,9 +149,11 @@ pub(crate) fn symbols(binary: &Path) -> Option<PathBuf> {
 }
 
 /// Writes the man pages and shell completions to a directory.
-pub(crate) fn write_manual(folder: &Path) -> Result<()> {
-    // It runs only once, so use the profile that builds fastest.
-    let mut cargo = cargo("run", WHOLE, &[&target(std::env::consts::ARCH)?], "quick");
+pub(crate) fn write_manual(folder: &Path, archs: &[String], profile: &str) -> Result<()> {
+    // Reuse the release's libraries if this host can run them.
+    let host = std::env::consts::ARCH;
+    let profile = if archs.iter().any(|arch| arch == host) { profile } else { "quick" };
+    let mut cargo = cargo("run", WHOLE, &[&target(host)?], profile);
     cargo.args(["--features", "manual"]).env(MANUAL, folder);
     let status = cargo.status().context("cannot start cargo")?;
     if !status.success() {
