@@ -31,7 +31,7 @@ export function ResetDialog({ node, onClose }) {
   const isSafe = plan.data?.obstacles.length === 0;
   /** @returns {Promise<void>} */
   const reset = async () => {
-    await post(url`/bramble/node/reset?node=${node.id}&force=${isForced}`);
+    await post(url`/bramble/node/reset?node=${node.id}&force=${String(isForced)}`);
     toast(`Resetting ${node.name}.`);
     await navigate(href('nodes'));
   };
