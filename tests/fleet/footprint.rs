@@ -87,7 +87,7 @@ fn an_idle_cluster_writes_nothing_for_a_minute() {
     let own: Vec<u32> = (1..=3).flat_map(|board| lab.own_processes(board)).collect();
     let before = written(&own);
     std::thread::sleep(Duration::from_secs(60));
-    assert_eq!(written(&own) - before, 0, "bytes were written");
+    assert_eq!(written(&own) - before, 0, "bytes were written\n{}", lab.story());
 }
 
 #[test]

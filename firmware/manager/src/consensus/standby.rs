@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bramble_cluster::NodeId;
-use openraft::RaftMetrics;
+use openraft::{RaftMetrics, rt::WatchReceiver as _};
 
 use super::{
     Consensus, Running,
@@ -33,6 +33,11 @@ impl Consensus {
         let (consensus, raft) = (self.clone(), running.raft.clone());
         bramble_threads::spawn(async move {
             let Ok(_voting) = consensus.inner.voting.try_lock() else { return };
+            // The change that held the lock may have removed this leader.
+            let me = Voter(consensus.inner.node);
+            if raft.metrics().borrow_watched().membership_config.get_node(&me).is_none() {
+                return;
+            }
             match consensus.agree(raft.add_learner(Voter(node), (), false)).await {
                 Ok(()) => tracing::info!(%node, "replicating the cluster state to a standby"),
                 Err(error) => tracing::debug!(%node, %error, "failed to add a standby; will retry"),

@@ -116,7 +116,8 @@ impl Consensus {
         }
         let mut leftover: BTreeSet<NodeId> = learners.difference(&voters).copied().collect();
         let standby = self.choose_standby(&voters, &learners);
-        leftover.retain(|node| Some(*node) != standby);
+        // A leader that has removed itself leaves them to its successor.
+        leftover.retain(|node| Some(*node) != standby && voters.contains(&self.inner.node));
         if !leftover.is_empty() {
             let gone = ChangeMembers::RemoveNodes(leftover.iter().copied().map(Voter).collect());
             self.agree(running.raft.change_membership(gone, false)).await?;
@@ -437,10 +438,11 @@ pub(super) fn members(
 ) -> Result<(BTreeSet<NodeId>, BTreeSet<NodeId>), VotersError> {
     let metrics = running.raft.metrics();
     let metrics = metrics.borrow_watched();
-    if !metrics.state.is_leader() {
+    let membership = metrics.membership_config.membership();
+    // A leader that has removed itself only replicates until it steps down.
+    if !metrics.state.is_leader() || membership.get_node(&metrics.id).is_none() {
         return Err(VotersError::NotLeader);
     }
-    let membership = metrics.membership_config.membership();
     let voters = membership.voter_ids().map(|voter| voter.0).collect();
     let learners = membership.learner_ids().map(|voter| voter.0).collect();
     Ok((voters, learners))
