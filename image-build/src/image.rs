@@ -25,8 +25,10 @@ use crate::{
     packages::{Lock, Locked},
 };
 
-/// The size above which the initramfs of an emulated PC is compressed.
-const PLAIN_INITRAMFS_BYTES: usize = 96 << 20;
+/// The largest uncompressed initramfs that fits a slot.
+const SLOT_INITRAMFS_BYTES: usize = 96 << 20;
+/// The largest with which slot B stays within an image's compression window of slot A.
+const WINDOW_INITRAMFS_BYTES: usize = 40 << 20;
 /// The volume labels and serial numbers of the slots.
 const LABEL_A: (&str, u32) = ("BRAMBLE-A", 0xb4a4_b1e1);
 const LABEL_B: (&str, u32) = ("BRAMBLE-B", 0xb4a4_b1e2);
@@ -83,7 +85,7 @@ pub(crate) fn build(order: &Order) -> Result<()> {
         modules: &modules,
         boards: boards.values().collect(),
         overlays: checked_overlays(kind, &ingredients, &summary.compatible)?,
-        initramfs: fitted(kind, archive)?,
+        initramfs: fitted(order, archive)?,
         version: &order.version,
         licences: &locked,
     };
@@ -125,9 +127,10 @@ fn placed(volume: &Volume, kind: Kind, slot: Slot) -> Volume {
     volume
 }
 
-/// Tests boot an emulated PC with unoptimized firmware, which fits its slot only when compressed.
-fn fitted(kind: Kind, archive: Vec<u8>) -> Result<Vec<u8>> {
-    if kind != Kind::QemuX86 || archive.len() <= PLAIN_INITRAMFS_BYTES {
+/// Compresses an emulated board's initramfs only if necessary, because that slows its boot.
+fn fitted(order: &Order, archive: Vec<u8>) -> Result<Vec<u8>> {
+    let limit = if order.raw { SLOT_INITRAMFS_BYTES } else { WINDOW_INITRAMFS_BYTES };
+    if order.board == Kind::Rpi || archive.len() <= limit {
         return Ok(archive);
     }
     let mut compressed = zstd::bulk::compress(&archive, 1)?;
