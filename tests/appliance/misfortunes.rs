@@ -215,7 +215,7 @@ fn a_reset_file_is_checked_and_acts_once() {
     const RESET: &str = "this node has left its cluster";
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
-    board.boot().wait_for(LEADS, BOOT);
+    board.boot().wait_for("session opened", BOOT);
     for (word, outcome) in [(b"reset", "it is the only manager"), (b"force", RESET)] {
         board.cut_power();
         board.card().write_file(crate::card::SETTINGS, "reset.txt", word);
