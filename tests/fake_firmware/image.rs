@@ -40,7 +40,7 @@ impl Image {
     }
 
     pub(super) fn text(&self, partition: u32, name: &str) -> io::Result<String> {
-        String::from_utf8(self.file(partition, name)?).map_err(io::Error::other)
+        Ok(String::from_utf8_lossy(&self.file(partition, name)?).into_owned())
     }
 
     fn partition(&self, number: u32) -> io::Result<Partition<'_>> {

@@ -69,7 +69,7 @@ fn file(machine: &Machine, slot: Slot, path: &str) -> Option<Vec<u8>> {
 }
 
 fn text(machine: &Machine, slot: Slot, path: &str) -> String {
-    String::from_utf8(file(machine, slot, path).unwrap()).unwrap()
+    String::from_utf8_lossy(&file(machine, slot, path).unwrap()).into_owned()
 }
 
 /// Writes a slot image unchanged, as the installer of `db183701` does.
