@@ -85,9 +85,17 @@ fn an_idle_cluster_writes_nothing_for_a_minute() {
     );
     std::thread::sleep(Duration::from_secs(20));
     let own: Vec<u32> = (1..=3).flat_map(|board| lab.own_processes(board)).collect();
+    // With `relatime`, the first listing of a directory updates its access time, which counts as a
+    // write on ext4 without a journal. An appliance mounts its data with `noatime`.
+    let find = |filter: &[&str]| {
+        let data = (1..=3).map(|board| lab.socket(board).with_file_name("data/"));
+        let found = std::process::Command::new("find").args(data).args(filter).output();
+        String::from_utf8_lossy(&found.expect("find starts").stdout).into_owned()
+    };
+    assert!(find(&["-type", "d"]).contains("data/volumes"));
     let before = written(&own);
     std::thread::sleep(Duration::from_secs(60));
-    assert_eq!(written(&own) - before, 0, "bytes were written\n{}", lab.story());
+    assert_eq!(written(&own) - before, 0, "changed:\n{}{}", find(&["-mmin", "-1"]), lab.story());
 }
 
 #[test]

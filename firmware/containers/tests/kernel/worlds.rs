@@ -76,8 +76,12 @@ async fn a_supervisor_running_as_pid_1_reaps_everything() {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
     for child in children_of(keeper_pid) {
-        let status = fs::read_to_string(format!("/proc/{child}/status")).unwrap();
-        assert!(!status.contains("State:\tZ"), "{status}");
+        // A child is a zombie from its exit until the supervisor next runs.
+        let (path, began) = (format!("/proc/{child}/status"), std::time::Instant::now());
+        while fs::read_to_string(&path).is_ok_and(|status| status.contains("State:\tZ")) {
+            assert!(began.elapsed().as_secs() < 5, "process {child} is not reaped");
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
     }
     let keeper_pid = Pid::from_raw(keeper_pid.try_into().unwrap());
     kill(keeper_pid, Signal::SIGTERM).unwrap();
