@@ -71,7 +71,9 @@ struct Snapshot {
 impl Vocabulary {
     /// This firmware's vocabulary: all fields and variants of commands and state.
     pub fn own() -> &'static Self {
-        static OWN: LazyLock<Vocabulary> = LazyLock::new(format::survey::<(Command, Snapshot)>);
+        // One survey of both would build a whole snapshot for each variant of each command.
+        static OWN: LazyLock<Vocabulary> =
+            LazyLock::new(|| format::survey::<Command>().union(format::survey::<Snapshot>()));
         &OWN
     }
 }

@@ -24,10 +24,10 @@ pub fn survey<T: DeserializeOwned>() -> Vocabulary {
 #[derive(Default)]
 struct Surveyor {
     found: Vocabulary,
-    /// The current position: each enclosing struct or variant, with the field index.
-    path: Vec<(Name, usize)>,
+    /// The current position: the index of each enclosing field or variant.
+    path: Vec<usize>,
     /// The next variant to visit, for each occurrence of an enum.
-    next: BTreeMap<Vec<(Name, usize)>, u32>,
+    next: BTreeMap<Vec<usize>, u32>,
     /// Whether a nested variant is still unvisited.
     has_more: bool,
 }
@@ -40,22 +40,20 @@ impl Surveyor {
         visitor: V,
     ) -> Result<V::Value, FormatError> {
         self.found.add(name, count);
-        self.parts(name, count, visitor)
+        self.parts(count, visitor)
     }
 
     fn parts<'de, V: Visitor<'de>>(
         &mut self,
-        name: Name,
         count: usize,
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        visitor.visit_seq(Parts { surveyor: self, name, next: 0, count })
+        visitor.visit_seq(Parts { surveyor: self, next: 0, count })
     }
 }
 
 struct Parts<'s> {
     surveyor: &'s mut Surveyor,
-    name: Name,
     next: usize,
     count: usize,
 }
@@ -70,7 +68,7 @@ impl<'de> de::SeqAccess<'de> for Parts<'_> {
         if self.next == self.count {
             return Ok(None);
         }
-        self.surveyor.path.push((self.name, self.next));
+        self.surveyor.path.push(self.next);
         self.next += 1;
         let value = seed.deserialize(&mut *self.surveyor)?;
         self.surveyor.path.pop();
@@ -92,7 +90,10 @@ impl<'de> de::MapAccess<'de> for Parts<'_> {
         &mut self,
         seed: V,
     ) -> Result<V::Value, FormatError> {
-        seed.deserialize(&mut *self.surveyor)
+        self.surveyor.path.push(self.next);
+        let value = seed.deserialize(&mut *self.surveyor);
+        self.surveyor.path.pop();
+        value
     }
 }
 
@@ -127,11 +128,7 @@ impl<'de> de::VariantAccess<'de> for Choice<'_> {
         self,
         seed: T,
     ) -> Result<T::Value, FormatError> {
-        let Self { surveyor, name, .. } = self;
-        surveyor.path.push((name, 0));
-        let value = seed.deserialize(&mut *surveyor);
-        surveyor.path.pop();
-        value
+        seed.deserialize(self.surveyor)
     }
 
     fn tuple_variant<V: Visitor<'de>>(
@@ -139,7 +136,7 @@ impl<'de> de::VariantAccess<'de> for Choice<'_> {
         length: usize,
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        self.surveyor.parts(self.name, length, visitor)
+        self.surveyor.parts(length, visitor)
     }
 
     fn struct_variant<V: Visitor<'de>>(
@@ -159,8 +156,6 @@ macro_rules! plain {
         }
     )*};
 }
-
-const UNNAMED: Name = Name { of: "", variant: "" };
 
 impl<'de> de::Deserializer<'de> for &mut Surveyor {
     type Error = FormatError;
@@ -211,7 +206,7 @@ impl<'de> de::Deserializer<'de> for &mut Surveyor {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormatError> {
-        self.parts(UNNAMED, 1, visitor)
+        self.parts(1, visitor)
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(
@@ -219,7 +214,7 @@ impl<'de> de::Deserializer<'de> for &mut Surveyor {
         length: usize,
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        self.parts(UNNAMED, length, visitor)
+        self.parts(length, visitor)
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -228,11 +223,11 @@ impl<'de> de::Deserializer<'de> for &mut Surveyor {
         length: usize,
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        self.parts(UNNAMED, length, visitor)
+        self.parts(length, visitor)
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormatError> {
-        visitor.visit_map(Parts { surveyor: self, name: UNNAMED, next: 0, count: 1 })
+        visitor.visit_map(Parts { surveyor: self, next: 0, count: 1 })
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -252,14 +247,15 @@ impl<'de> de::Deserializer<'de> for &mut Surveyor {
         visitor: V,
     ) -> Result<V::Value, FormatError> {
         self.found.add(Name { of: name, variant: "" }, variants.len());
-        let place = self.path.clone();
-        let index = self.next.get(&place).copied().unwrap_or_default();
+        let index = self.next.get(&self.path).copied().unwrap_or_default();
         let variant = variants.get(index as usize).copied().unwrap_or_default();
         let had_more = std::mem::replace(&mut self.has_more, false);
+        self.path.push(index as usize);
         let choice = Choice { surveyor: self, name: Name { of: name, variant }, index };
         let value = visitor.visit_enum(choice)?;
+        self.path.pop();
         if !self.has_more && index as usize + 1 < variants.len() {
-            self.next.insert(place, index + 1);
+            self.next.insert(self.path.clone(), index + 1);
             self.has_more = true;
         }
         self.has_more |= had_more;

@@ -24,6 +24,15 @@ impl Vocabulary {
         *known = (*known).max(u16::try_from(count).unwrap_or(u16::MAX));
     }
 
+    /// Everything that either vocabulary supports.
+    pub(crate) fn union(mut self, other: Self) -> Self {
+        for (name, count) in other.0 {
+            let known = self.0.entry(name).or_default();
+            *known = (*known).max(count);
+        }
+        self
+    }
+
     /// A used field or variant that this vocabulary does not support, if any.
     pub fn lacks(&self, used: &Used) -> Option<Unknown> {
         used.0.iter().find_map(|(name, (count, last))| {
