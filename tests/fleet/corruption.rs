@@ -161,13 +161,15 @@ fn is_reported(file: &Path, warnings: &[String]) -> bool {
     })
 }
 
-/// Marker files and preallocated space hold no information, and startup does not hash layers.
+/// Marker files, preallocated space and interrupted writes hold no information, and startup does not
+/// hash layers.
 fn must_warn(file: &Path, before: &[u8], after: &[u8]) -> bool {
     let is_blank = before.iter().all(|byte| *byte == 0);
     let is_layer_archive = file.starts_with("images/blobs") && !before.starts_with(b"{");
     let needs_hashing =
         file.starts_with("images/layers") || is_layer_archive && before.len() == after.len();
-    !is_blank && !needs_hashing
+    let is_interrupted = file.extension().is_some_and(|suffix| suffix == "new");
+    !is_blank && !is_interrupted && !needs_hashing
 }
 
 impl Node {
@@ -185,6 +187,9 @@ impl Node {
             fs::write(data.join("peering/clock"), SAVED_CLOCK).expect("a file");
             fs::write(data.join("volumes/album/delivery.json"), "{}").expect("a file");
         });
+        // What a kill during a write leaves behind.
+        let membership = node.intact.join("peering/membership");
+        fs::copy(&membership, membership.with_extension("new")).expect("a file");
         for file in EXPECTED {
             assert!(node.intact.join(file).is_file(), "{file} is missing");
         }
