@@ -185,23 +185,33 @@ def update(ui: Dashboard) -> None:
     expect(page.get_by_text(f"Bramble {version} is available")).to_be_visible()
     page.get_by_role("link", name="Install update").click()
     staged = page.get_by_role("table", name="OS versions").get_by_text(version, exact=True)
+    paths = [f"/bramble/os?node={node['ID']}" for node in three_voters(ui)]
 
     # Both buttons leave out a node that was too busy to report its status.
     def are_staged() -> bool:
+        if page.get_by_text("Downloading to").count() > 0:
+            return False
+        count = sum(ui.api("GET", path).get("staged") == version for path in paths)
         button = page.get_by_role("button", name=f"Download and stage {version}", disabled=False)
-        if button.count() > 0 and page.get_by_text("Downloading to").count() == 0:
-            print("staging", *page.get_by_text("failed to stage").all_inner_texts())
+        # A page that lags behind the nodes would stage one of them again.
+        if count < 3 and staged.count() == count and button.count() > 0:
+            print(time.strftime("%T"), f"{count} staged", *page.get_by_text("failed to stage").all_inner_texts())
             button.click(timeout=CLICK_TIMEOUT_MS)
-        return staged.count() == 3
+        return count == staged.count() == 3
 
-    def are_selected() -> bool:
+    def has_started() -> bool:
         page.keyboard.press("Escape")
-        press(ui, f"Roll out {version}")
-        return ui.dialog.get_by_role("heading").inner_text().count(",") == 2
+        if rollout := ui.api("GET", "/bramble/os/rollout").get("rollout"):
+            return len(rollout["nodes"]) == 3
+        page.get_by_role("button", name=f"Roll out {version}").click(timeout=CLICK_TIMEOUT_MS)
+        if ui.dialog.get_by_role("heading").inner_text(timeout=CLICK_TIMEOUT_MS).count(",") == 2:
+            ui.dialog.get_by_role("button", name="Start rollout").click(timeout=CLICK_TIMEOUT_MS)
+            expect(ui.dialog).to_be_hidden(timeout=CLICK_TIMEOUT_MS)
+        return False
 
     eventually(ui, "three nodes have the update", are_staged, STAGING_TIMEOUT_SECONDS)
-    eventually(ui, "the rollout includes three nodes", are_selected)
-    ui.confirm("Start rollout")
+    eventually(ui, "a rollout to three nodes has started", has_started)
+    print(time.strftime("%T"), "rolling out")
     outcome = page.get_by_role("main").get_by_text(re.compile(r"^\s*(Finished|Stopped|Cancelled)\s*$"))
     expect(outcome).to_be_visible(timeout=ROLLOUT_TIMEOUT_MS)
     assert outcome.inner_text().strip() == "Finished"

@@ -17,6 +17,9 @@ use crate::{
     transfers::PROGRESS_LINES,
 };
 
+/// The size of the chunks in which an update is sent to another node.
+const CHUNK_BYTES: usize = 64 << 10;
+
 /// The active, trial and staged versions of a node.
 pub async fn status(control: &Control, node: NodeId) -> Result<OsStatus, ControlError> {
     match node == control.cluster.node {
@@ -55,7 +58,8 @@ pub async fn stage(control: &Control, node: NodeId, file: Archive) -> Result<Str
         }
         last
     } else {
-        let request = Request::post("/bramble/os").body(peer::stream_body(ReaderStream::new(file)));
+        let chunks = ReaderStream::with_capacity(file, CHUNK_BYTES);
+        let request = Request::post("/bramble/os").body(peer::stream_body(chunks));
         let request = request.map_err(|error| ControlError::internal(&error))?;
         let lines = peer::success(peer::send(control, node, request).await?).await?;
         serde_json::Deserializer::from_slice(&lines).into_iter().map_while(Result::ok).last()

@@ -61,6 +61,7 @@ export function Staging({ nodes, offers, onChange, onBusy }) {
   const stageAll = async () => {
     controller.current = new AbortController();
     const { signal } = controller.current;
+    let reloaded;
     for (const node of targets) {
       onBusy(true);
       try {
@@ -71,9 +72,11 @@ export function Staging({ nodes, offers, onChange, onBusy }) {
       } finally {
         setProgress(null);
         onBusy(false);
-        onChange();
+        reloaded = onChange();
       }
     }
+    // The form stays busy while its offers are stale, because another click would overwrite a staged update.
+    await reloaded;
   };
   return html`<${Card} title="Stage an update"
     description="Each selected node verifies the update and writes it to its spare slot. Nothing reboots yet.">
