@@ -11,6 +11,7 @@ use bramble_cluster::{
 };
 
 use super::Next;
+use crate::unplaceable;
 
 /// How long a restore waits for a node that is down, which covers a reboot.
 const NODE_TIMEOUT: Duration = Duration::from_secs(45);
@@ -144,10 +145,18 @@ impl Progress<'_> {
         }
         let starting = self.services().find(|service| !self.has_started(service));
         if let Some(service) = starting.filter(|_| warnings.is_empty()) {
+            let mut waiting = self.services().filter(|service| !self.has_started(service));
+            let obstacle = waiting.find_map(|service| {
+                let reason = unplaceable(self.state, &service.spec.task)?;
+                Some(format!("service {}: {reason}", service.spec.name))
+            });
             if self.state.clock_steps().elapsed(self.operation.updated_at, self.now) < START_TIMEOUT
             {
-                return Next::Wait(format!("starting {}", self.subject()));
+                return Next::Wait(
+                    obstacle.unwrap_or_else(|| format!("starting {}", self.subject())),
+                );
             }
+            warnings.extend(obstacle.map(|obstacle| format!("warning: {obstacle}")));
             let name = &service.spec.name;
             warnings.insert(format!(
                 "warning: service {name} is not running: see `bramble why {name}`"
@@ -194,5 +203,26 @@ impl Progress<'_> {
     fn down_since(&self, node: NodeId) -> Option<Timestamp> {
         let Some(node) = self.state.member(node) else { return Some(Timestamp::default()) };
         (node.status.state == NodeState::Down).then_some(node.status.since)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::world::{World, spec};
+
+    #[test]
+    fn a_service_that_cannot_be_placed_is_named_at_once_and_in_the_result() {
+        let mut world = World::new(1);
+        let web = world.create(spec("web", 1));
+        world.change_task(web, |task| task.resources.reserved_memory_bytes = 1 << 39);
+        world.settle();
+        let services = BTreeSet::from(["web".to_owned()]);
+        let operation = Operation { services, updated_at: world.now, ..Operation::default() };
+        for now in [world.now, world.now + START_TIMEOUT] {
+            let next = Progress { state: &world.state, operation: &operation, now }.finish();
+            assert_eq!(matches!(next, Next::Wait(_)), now == world.now);
+            assert!(format!("{next:?}").contains("service web: no node can run it"), "{next:?}");
+        }
     }
 }
