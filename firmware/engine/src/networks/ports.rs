@@ -24,6 +24,9 @@ pub enum PortError {
         /// The host port.
         port: u16,
     },
+    /// The dashboard has it.
+    #[error("port {} is reserved for the HTTPS dashboard: choose another port", DASHBOARD_PORT)]
+    Dashboard,
     /// A host process has bound it.
     #[error(
         "failed to bind host port {ip}:{port}/{protocol}: address already in use by a process on \
@@ -107,6 +110,9 @@ impl TakenPorts {
             };
             let Some(port) = (lowest..=highest).find(is_free) else {
                 let (protocol, port) = (want.protocol, lowest);
+                if (protocol, port) == (PortProtocol::Tcp, DASHBOARD_PORT) {
+                    return Err(PortError::Dashboard);
+                }
                 let is_listening = !places.iter().any(|(at, _)| self.has(protocol, port, *at));
                 return Err(match is_listening {
                     true => PortError::Listening { ip: first, port, protocol },
@@ -166,7 +172,9 @@ mod tests {
         assert!(take(&mut taken, want(None, (9000, 9000))).is_err());
         assert_eq!(take(&mut taken, want(None, (0, 0))), Ok(32_768));
         assert_eq!(take(&mut taken, want(None, (0, 0))), Ok(32_769));
-        assert!(take(&mut taken, want(Some("10.0.0.1"), (7443, 7443))).is_err());
+        let reserved = take(&mut taken, want(Some("10.0.0.1"), (7443, 7443))).unwrap_err();
+        assert!(reserved.contains("7443 is reserved for the HTTPS dashboard"), "{reserved}");
+        assert_eq!(take(&mut taken, want(None, (7443, 7444))), Ok(7444));
         let listening = take(&mut taken, want(None, (22, 22))).expect_err("a program is there");
         assert!(listening.contains("address already in use"), "{listening}");
     }
