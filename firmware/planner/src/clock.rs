@@ -2,14 +2,9 @@
 //!
 //! It cannot go back, so it follows only a time that most nodes have reached.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
-use bramble_cluster::{
-    ClusterState, Command, DesiredState, Feature, NodeId, NodeState, Service, Timestamp,
-    UpdateState,
-};
-
-use crate::revision;
+use bramble_cluster::{ClusterState, Command, Feature, NodeId, NodeState, Timestamp};
 
 /// A smaller lag is not corrected.
 const STEP_MIN: Duration = Duration::from_secs(2);
@@ -58,11 +53,9 @@ pub fn plan_step(
     clocks.sort_unstable();
     let to = *clocks.get(clocks.len().checked_sub(1)? / 2)?;
     let length = Some(to.since(now)).filter(|length| *length >= STEP_MIN)?;
-    let running_since = running_since.unwrap_or(now);
-    let is_recorded = length >= DRIFT_MAX
-        && (has_timeouts(state) || has_wrong_dates(state, running_since))
-        && state.supports(Feature::ClockSteps);
-    let record = Command::StepClock { from: now, to, running_since };
+    let is_recorded =
+        length >= DRIFT_MAX && has_timeouts(state) && state.supports(Feature::ClockSteps);
+    let record = Command::StepClock { from: now, to, running_since: running_since.unwrap_or(now) };
     Some(Step { length, record: is_recorded.then_some(record) })
 }
 
@@ -77,31 +70,12 @@ pub fn warning(own: Timestamp, cluster: Timestamp) -> Option<&'static str> {
     }
 }
 
-/// Whether a timeout may be running. A settled cluster has none, and without a record, nodes with
-/// an older release can still join it.
+/// A new cluster has none. Without a record, nodes with an older release can still join it.
 fn has_timeouts(state: &ClusterState) -> bool {
-    state.services().values().any(|service| is_replacing_tasks(state, service))
-        || state.stacks().values().any(|stack| revision::is_open(state, stack))
-        || state.volumes().replicated().next().is_some()
+    !state.services().is_empty()
+        || !state.accesses().is_empty()
         || state.operations().next().is_some()
         || state.nodes().values().any(|node| node.status.state == NodeState::Down)
-}
-
-/// Whether a rollout is in progress, or a task waits for its successor.
-fn is_replacing_tasks(state: &ClusterState, service: &Service) -> bool {
-    let update = service.update_status.as_ref().map(|status| status.state);
-    let mut slots = BTreeSet::new();
-    matches!(update, Some(UpdateState::Updating | UpdateState::RollbackStarted))
-        || state
-            .tasks_of(service.id)
-            .any(|task| task.desired == DesiredState::Running && !slots.insert(task.slot))
-}
-
-/// Whether the state has dates from this run, which a record corrects.
-fn has_wrong_dates(state: &ClusterState, running_since: Timestamp) -> bool {
-    let issued = state.accesses().values().map(|access| access.created_at);
-    let seen = state.stacks().values().flat_map(|stack| stack.updates.seen.values().copied());
-    issued.chain(seen).any(|at| at > running_since)
 }
 
 #[cfg(test)]

@@ -46,15 +46,10 @@ fn only_a_majority_moves_the_clock() {
 }
 
 #[test]
-fn drift_and_settled_clusters_write_nothing() {
+fn drift_and_empty_clusters_write_nothing() {
     let mut world = world();
     assert_eq!(step(&world, &[YEAR]).unwrap().record, None);
-    world.create(spec("web", 3));
-    world.live();
-    assert_eq!(step(&world, &[YEAR]).unwrap().record, None);
-    world.lose(3);
-    world.live();
-    assert!(step(&world, &[YEAR]).unwrap().record.is_some());
+    world.create(spec("web", 1));
     assert_eq!(step(&world, &[SECOND * 10]).unwrap().record, None);
     assert_eq!(step(&world, &[SECOND]), None);
 }
