@@ -16,7 +16,7 @@ use axum::{
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
 };
-use bramble_api::{Client, Connections, Limits, Opened, Router, redirect_to_https};
+use bramble_api::{Client, Connections, Limits, Opened, Router, Upload, redirect_to_https};
 use futures_util::FutureExt;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, BufReader},
@@ -30,6 +30,9 @@ const SOCKET: &str = "http.sock";
 const FORWARDED_FOR: &str = "x-forwarded-for";
 const MAX_HEAD_BYTES: u64 = 64 * 1_024;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// How long an unread request body is still accepted. The proxy replaces the response with a 503 if
+/// it cannot send the body.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// A browser sends all requests of a page at once over HTTP/2, and each takes a connection here.
 const LIMITS: Limits = Limits { connections: 384, per_client: 128, ..super::LIMITS };
 
@@ -75,7 +78,8 @@ async fn identify(stream: UnixStream, router: Router) -> io::Result<Opened> {
     Ok(Opened { stream, client, router, end: pending().boxed() })
 }
 
-async fn admit(State(filter): State<AddressFilter>, mut request: Request, next: Next) -> Response {
+async fn admit(State(filter): State<AddressFilter>, request: Request, next: Next) -> Response {
+    let mut request = request.map(|body| Upload::wrap(body, DISCARD_TIMEOUT));
     let forwarded_for = request.headers().get(FORWARDED_FOR);
     let address = forwarded_for.and_then(|value| last_hop(value.to_str().ok()?));
     let is_https = request.headers().get("x-forwarded-proto").is_some_and(|it| it == "https");
@@ -108,4 +112,29 @@ fn redirect(mut request: Request) -> Response {
 
 fn last_hop(forwarded_for: &str) -> Option<IpAddr> {
     Some(forwarded_for.rsplit(',').next()?.trim().parse::<IpAddr>().ok()?.to_canonical())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::io::AsyncWriteExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_proxy_can_send_a_body_after_its_refusal() {
+        let (mut proxy, stream) = UnixStream::pair().unwrap();
+        let filter: AddressFilter = Arc::new(|_| false);
+        let opening = identify(stream, Router::new().layer(from_fn_with_state(filter, admit)));
+        bramble_threads::spawn(Connections::new(LIMITS).open(Client::Process(0), opening.boxed()));
+        let head = "POST / HTTP/1.1\r\nX-Forwarded-For: 10.0.0.1\r\nContent-Length: 4\r\n\r\n";
+        proxy.write_all(head.as_bytes()).await.unwrap();
+        let mut status = [0; 12];
+        proxy.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 404");
+        sleep(Duration::from_millis(50)).await;
+        proxy.write_all(b"form").await.unwrap();
+        proxy.read_to_end(&mut Vec::new()).await.unwrap();
+    }
 }
