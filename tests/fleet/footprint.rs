@@ -1,6 +1,6 @@
 //! A node's resource usage.
 
-use std::{fs, time::Duration};
+use std::{collections::BTreeSet, fs, process::Command, time::Duration};
 
 use bramble_tests::figures;
 
@@ -29,16 +29,14 @@ pub(crate) fn resident(lab: &Lab, board: u8) -> f64 {
     memory(&lab.own_processes(board), "Rss:")
 }
 
-fn written(processes: &[u32]) -> u64 {
-    let of = |pid: &u32| {
-        let text = fs::read_to_string(format!("/proc/{pid}/io")).expect("the process lives");
-        let line = text
-            .lines()
-            .find(|line| line.starts_with("write_bytes:"))
-            .expect("the kernel counts it");
-        line.split_whitespace().nth(1).and_then(|word| word.parse::<u64>().ok()).expect("a number")
-    };
-    processes.iter().map(of).sum()
+/// Each entry of the nodes' data directories with its change time, which every write advances. A
+/// process's I/O counters would include access times and its log, which an appliance does not store.
+fn change_times(lab: &Lab) -> BTreeSet<String> {
+    let data = (1..=lab.boards).map(|board| lab.socket(board).with_file_name("data/"));
+    let found = Command::new("find").args(data).args(["-printf", "%p %C@\n"]).output();
+    let found = found.expect("find starts");
+    assert!(found.status.success(), "{found:?}");
+    String::from_utf8_lossy(&found.stdout).lines().map(str::to_owned).collect()
 }
 
 #[test]
@@ -84,18 +82,14 @@ fn an_idle_cluster_writes_nothing_for_a_minute() {
         ],
     );
     std::thread::sleep(Duration::from_secs(20));
-    let own: Vec<u32> = (1..=3).flat_map(|board| lab.own_processes(board)).collect();
-    // With `relatime`, the first listing of a directory updates its access time, which counts as a
-    // write on ext4 without a journal. An appliance mounts its data with `noatime`.
-    let find = |filter: &[&str]| {
-        let data = (1..=3).map(|board| lab.socket(board).with_file_name("data/"));
-        let found = std::process::Command::new("find").args(data).args(filter).output();
-        String::from_utf8_lossy(&found.expect("find starts").stdout).into_owned()
-    };
-    assert!(find(&["-type", "d"]).contains("data/volumes"));
-    let before = written(&own);
+    let before = change_times(&lab);
     std::thread::sleep(Duration::from_secs(60));
-    assert_eq!(written(&own) - before, 0, "changed:\n{}{}", find(&["-mmin", "-1"]), lab.story());
+    let after = change_times(&lab);
+    let changed = Vec::from_iter(after.symmetric_difference(&before));
+    assert!(changed.is_empty(), "changed: {changed:#?}\n{}", lab.story());
+
+    lab.docker(1, &["node", "update", "--label-add", "room=attic", "board1"]);
+    assert_ne!(change_times(&lab), after, "a single Raft entry is detected");
 }
 
 #[test]
