@@ -34,8 +34,11 @@ const STATIC: &str =
     "target.'cfg(target_env = \"gnu\")'.rustflags=['-Ctarget-feature=+crt-static']";
 
 /// Merges identical functions. Only lld has the option, and only musl targets link with it.
-const MERGE_FUNCTIONS: &str =
-    "target.'cfg(target_env = \"musl\")'.rustflags=['-Clink-arg=--icf=all']";
+///
+/// It is unsound on arm64. The compiler can outline one of the two instructions that load an address
+/// from the GOT, and after a merge they load an unrelated entry:
+/// <https://github.com/llvm/llvm-project/issues/129122>.
+const MERGE_FUNCTIONS: &str = "target.x86_64-unknown-linux-musl.rustflags=['-Clink-arg=--icf=all']";
 
 /// Builds a program for `arch` (`x86_64`, `aarch64`) and returns the binary's path.
 pub(crate) fn build(program: &str, arch: &str, profile: &str) -> Result<PathBuf> {
