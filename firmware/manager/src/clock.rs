@@ -2,7 +2,7 @@
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use bramble_cluster::{Command, Timestamp};
@@ -38,11 +38,12 @@ impl ClusterClock {
         if reported == Timestamp::default() { (self.wall)() } else { reported }
     }
 
-    /// Steps the clock, unless another term has started.
-    pub(crate) fn step(&self, term: u64, length: Duration) {
+    /// Steps the clock forward, unless another term has started. The target is absolute, because
+    /// an entry can advance the clock between the caller's reading and this call.
+    pub(crate) fn step_to(&self, term: u64, target: Timestamp) {
         let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(start) = started.as_mut().filter(|start| start.term == term) {
-            start.time = start.time + length;
+            start.time = start.time.max(target - start.at.elapsed());
         }
     }
 
@@ -82,7 +83,22 @@ impl ClusterClock {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+
+    #[test]
+    fn a_step_that_races_with_an_entry_counts_once() {
+        let (unknown, wall) = (Timestamp::default(), Timestamp::from_millis(1_800_000_000_000));
+        for entry in [unknown, wall - Duration::from_secs(86_400), wall] {
+            let clock = ClusterClock::new(Arc::new(move || wall), Arc::new(move || unknown));
+            assert_eq!(clock.now(1, unknown), unknown);
+            clock.now(1, entry);
+            clock.step_to(1, wall);
+            let now = clock.now(1, entry);
+            assert!(now >= wall && now.since(wall) < Duration::from_secs(600), "{now:?}");
+        }
+    }
 
     #[test]
     fn time_advances_after_a_leader_whose_clock_was_ahead() {

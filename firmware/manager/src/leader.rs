@@ -160,6 +160,7 @@ impl Leader {
         let since = nodes.first_cluster_time().map(|at| running_since(&state, heard.leader, at));
         let step = plan_step(&state, clocks, since, now);
         let Some(Step { length, record }) = step else { return false };
+        let planned_at = std::time::Instant::now();
         if let Some(record) = record {
             if !self.propose(leadership.term, vec![record]).await {
                 return false;
@@ -168,8 +169,9 @@ impl Leader {
                 sleep(MAP_DELAY).await;
             }
         }
-        self.contacts.shift(self.consensus.now(), length);
-        cluster.step(leadership.term, length);
+        let (target, now) = (now + length + planned_at.elapsed(), self.consensus.now());
+        self.contacts.shift(now, target.since(now));
+        cluster.step_to(leadership.term, target);
         tracing::info!(seconds = length.as_secs(), "advanced the cluster clock");
         true
     }
