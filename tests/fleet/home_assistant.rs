@@ -1,6 +1,8 @@
 //! A real Home Assistant shows and controls nodes and services, configured with only the broker's
 //! address. `tests/run home-assistant` installs it.
 
+mod route;
+
 use std::{
     collections::BTreeMap,
     env, fs,

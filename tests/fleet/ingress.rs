@@ -3,8 +3,10 @@
 mod avahi;
 mod caddy_image;
 pub(crate) mod fixture;
+pub(crate) mod http;
 mod ports;
 mod streams;
+mod upstreams;
 
 use self::{
     avahi::Avahi,

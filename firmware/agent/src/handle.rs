@@ -204,7 +204,8 @@ impl Agent {
         tasks.spawn(watch_images(images.clone(), listing_sender));
         tasks.spawn(tidy(images.clone(), orders.map()));
         let (problem, address_problem) = watch::channel(None);
-        tasks.spawn(serve_network((config.node, orders.maps().routing()), links, keys, problem));
+        let routing = (config.node, orders.maps().routing());
+        tasks.spawn(serve_network(routing, links, keeper.layout().dashboard(), keys, problem));
         Ok(Self(Arc::new(Inner {
             node: config.node,
             keeper,
@@ -394,10 +395,11 @@ async fn keep_session(session: Session, keys: TunnelKeys) -> Result<Infallible, 
 async fn serve_network(
     (board, map): (NodeId, watch::Receiver<Arc<NetworkMap>>),
     links: ContainerLinks,
+    proxy_dir: std::path::PathBuf,
     keys: TunnelKeys,
     problem: watch::Sender<Option<String>>,
 ) -> Result<Infallible, AgentError> {
-    match serve_containers(board, map, &links, RESOLV_CONF.into(), keys, problem).await {}
+    match serve_containers(board, map, &links, RESOLV_CONF.into(), proxy_dir, keys, problem).await {}
 }
 
 async fn watch_sensors(

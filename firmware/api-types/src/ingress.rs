@@ -36,6 +36,10 @@ pub struct Route {
     pub service_id: String,
     /// The container port.
     pub port: u16,
+    /// Whether the container serves HTTPS on that port.
+    pub upstream_tls: bool,
+    /// The subnet from which the proxy connects, for the application's list of trusted proxies.
+    pub proxy_source: String,
     /// Whether clients outside the LAN may use it.
     pub public: bool,
     /// `ready`, `starting`, `stopped`, `unavailable` or `blocked`.
@@ -82,6 +86,9 @@ pub struct Settings {
     pub https_port: u16,
     /// Subnets that also count as the LAN.
     pub trusted_subnets: Vec<String>,
+    /// The tunnels and proxies that relay clients from outside the LAN.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub trusted_proxies: Vec<String>,
 }
 
 /// A change to some [`Settings`].
@@ -96,6 +103,9 @@ pub struct SettingsUpdate {
     pub https_port: Option<u16>,
     /// Subnets or single addresses, which replace the current ones.
     pub trusted_subnets: Option<Vec<String>>,
+    /// The same for trusted proxies. Earlier releases refuse the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trusted_proxies: Option<Vec<String>>,
 }
 
 impl From<&IngressSettings> for Settings {
@@ -105,6 +115,7 @@ impl From<&IngressSettings> for Settings {
             http_port: settings.http_port,
             https_port: settings.https_port,
             trusted_subnets: settings.trusted.iter().map(ToString::to_string).collect(),
+            trusted_proxies: settings.proxies.iter().map(ToString::to_string).collect(),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use bramble_cluster::{
     Labels, MountKind, ServiceSpec,
-    ingress::{PUBLIC_LABEL, ROUTE_LABEL},
+    ingress::{PUBLIC_LABEL, ROUTE_LABEL, TLS_LABEL},
 };
 
 use crate::LabelTarget::{Container, Service, Volume};
@@ -42,6 +42,7 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.host-ips", &[Service]),
     ("bramble.ingress", &[Service]),
     ("bramble.ingress.public", &[Service]),
+    ("bramble.ingress.upstream-tls", &[Service]),
     ("bramble.ipc", &[Service]),
     ("bramble.managed", &[Service]),
     ("bramble.network-of", &[Service]),
@@ -71,7 +72,7 @@ pub fn label_warnings(labels: &Labels, target: LabelTarget) -> Vec<String> {
 pub fn service_label_warnings(spec: &ServiceSpec) -> Vec<String> {
     let mut warnings = label_warnings(&spec.labels, Service);
     for (key, value) in &spec.task.container.labels {
-        if key != ROUTE_LABEL && key != PUBLIC_LABEL {
+        if key != ROUTE_LABEL && key != PUBLIC_LABEL && key != TLS_LABEL {
             warnings.extend(warning(key, Container));
         } else if spec.labels.get(key).is_some_and(|other| other != value) {
             warnings.push(format!("the service label `{key}` overrides the container label"));

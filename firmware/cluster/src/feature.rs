@@ -9,6 +9,7 @@ use crate::{
     ReplicationCommand, ReplicationStep, ServiceId, StackOwner, VolumeCommand, VolumeId,
     format::{self, Used},
     ingress::IngressCommand,
+    notifications::NotificationCommand,
     operation::OperationCommand,
 };
 
@@ -31,6 +32,8 @@ pub enum Feature {
     OffsiteVolumes,
     /// Routes and their certificates.
     Ingress,
+    /// Tunnels and proxies in front of ingress.
+    TrustedProxies,
     /// The owners of stacks.
     StackOwners,
     /// Operations.
@@ -57,6 +60,10 @@ pub enum Feature {
     NodeNames,
     /// Passwords from Raspberry Pi Imager, and claims after the cluster's first hour.
     FirstPassword,
+    /// The CA for `.local` names.
+    LocalCa,
+    /// Notification channels.
+    Notifications,
 }
 
 /// A member's release lacks a feature.
@@ -93,11 +100,16 @@ impl Feature {
             }
             Self::RegistryLogins => Command::RemoveRegistryLogin(String::new()),
             Self::FirstPassword => Command::SwapOwnerPassword(None, Box::default()),
+            Self::Notifications => NotificationCommand::RemoveChannel(String::new()).into(),
             Self::NodeNames => Command::RenameNode(NodeId::from_random(0), String::new()),
             Self::Settings => {
                 let settings = crate::settings::Settings([Default::default()].into());
                 let spec = crate::ClusterSpec { settings, ..Default::default() };
                 Command::UpdateCluster { version: Default::default(), spec }
+            }
+            Self::LocalCa => {
+                let change = crate::acme::AcmeChange::SetLocalCa(0, None);
+                Command::Acme(Box::new(crate::acme::AcmeCommand { generation: 0, change }))
             }
             Self::Offsite => Command::Offsite(OffsiteCommand::Disable),
             Self::OffsiteVolumes => {
@@ -106,6 +118,11 @@ impl Feature {
                 Command::Offsite(OffsiteCommand::Report { version: Default::default(), report })
             }
             Self::Ingress => Command::Ingress(IngressCommand::Enable(Box::default())),
+            Self::TrustedProxies => {
+                let proxies = vec![crate::MappedIngress::upstream_range()];
+                let settings = crate::ingress::IngressSettings { proxies, ..Default::default() };
+                Command::Ingress(IngressCommand::Configure(Box::new(settings)))
+            }
             Self::Operations => Command::Operation(OperationCommand::Start(Vec::new())),
             Self::Rollbacks => Command::SetRevisionOutcome {
                 name: String::new(),
@@ -149,11 +166,14 @@ impl fmt::Display for Feature {
             Self::ClockSteps => "clock steps",
             Self::RegistryLogins => "stored registry logins",
             Self::FirstPassword => "passwords from Raspberry Pi Imager",
+            Self::Notifications => "notifications",
             Self::NodeNames => "renaming and rejecting nodes",
             Self::Settings => "cluster settings",
+            Self::LocalCa => "the local CA",
             Self::Offsite => "off-site backups",
             Self::OffsiteVolumes => "off-site status for each volume",
             Self::Ingress => "ingress",
+            Self::TrustedProxies => "trusted proxies",
             Self::Rollbacks => "rollbacks by the leader",
             Self::StackOwners => "stack owners",
             Self::Operations => "restore operations",

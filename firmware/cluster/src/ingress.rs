@@ -12,7 +12,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-pub use self::label::{PUBLIC_LABEL, ROUTE_LABEL};
+pub use self::label::{PUBLIC_LABEL, ROUTE_LABEL, TLS_LABEL};
 use crate::{
     ClusterState, Content, DesiredState, DocumentId, Labels, Lan, NodeId, Service, ServiceId,
     Subnet,
@@ -26,6 +26,10 @@ pub const PROXY_SECRET: DocumentId =
     DocumentId::from_random(u128::from_be_bytes(*b"secret: ingress."));
 /// The proxy's HTTP and HTTPS ports inside its container.
 pub const PROXY_TARGET_PORTS: [u16; 2] = [80, 443];
+/// The Caddy release that `tests/run` installs.
+pub const PROXY_IMAGE: &str = "caddy:2.11.2";
+/// The defaults of earlier releases, which the leader replaces with [`PROXY_IMAGE`].
+pub const FORMER_PROXY_IMAGES: [&str; 1] = ["caddy:2"];
 
 /// A host name and the service that answers it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +55,8 @@ pub struct IngressSettings {
     pub https_port: u16,
     /// Subnets that also count as the [`Lan`].
     pub trusted: Vec<Subnet>,
+    /// The addresses of tunnels and proxies that relay clients from outside the LAN.
+    pub proxies: Vec<Subnet>,
 }
 
 /// A change to ingress. Variants are only ever appended.
@@ -75,7 +81,13 @@ impl Route {
 impl Default for IngressSettings {
     fn default() -> Self {
         let [http_port, https_port] = PROXY_TARGET_PORTS;
-        Self { image: "caddy:2".to_owned(), http_port, https_port, trusted: Vec::new() }
+        Self {
+            image: PROXY_IMAGE.to_owned(),
+            http_port,
+            https_port,
+            trusted: Vec::new(),
+            proxies: Vec::new(),
+        }
     }
 }
 
@@ -104,6 +116,25 @@ impl ClusterState {
     pub fn ingress_settings(&self) -> &IngressSettings {
         static DEFAULT: LazyLock<IngressSettings> = LazyLock::new(IngressSettings::default);
         self.ingress_settings.as_deref().unwrap_or(&DEFAULT)
+    }
+
+    /// The settings to enable ingress with. A cluster that has only a former default image starts
+    /// with that, because it may be offline.
+    pub fn initial_ingress_settings(&self) -> IngressSettings {
+        let mut images = [PROXY_IMAGE].into_iter().chain(FORMER_PROXY_IMAGES);
+        let image = images.find(|name| self.image_by_name(name).is_some()).unwrap_or(PROXY_IMAGE);
+        IngressSettings { image: image.to_owned(), ..IngressSettings::default() }
+    }
+
+    /// The range from which every proxy connects to every routed service.
+    pub fn proxy_source(&self) -> Option<Subnet> {
+        self.ingress()?.subnets.first().copied()
+    }
+
+    /// Whether the service serves HTTPS on the route's port.
+    pub fn has_tls_upstream(&self, route: &Route) -> bool {
+        let hosts = self.service(route.service).and_then(|it| it.spec.tls_hosts().ok());
+        hosts.is_some_and(|hosts| hosts.contains(&route.host))
     }
 
     /// All routes, sorted by host name. Labels from before ingress was enabled are unchecked: invalid

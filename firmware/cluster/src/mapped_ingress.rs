@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr},
+    time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
@@ -25,11 +26,20 @@ pub struct MappedIngress {
     pub local_names: BTreeSet<String>,
     /// Subnets that the administrator added to the [`crate::Lan`].
     pub trusted: Vec<Subnet>,
+    /// The local CA's revision. When it changes, nodes ask for the dashboard's certificate.
+    pub local_ca: Option<u64>,
 }
 
 impl MappedIngress {
     /// A bind mount of this path gets the node's dashboard certificate and socket.
     pub const DASHBOARD_DIR: &str = "/run/bramble-dashboard";
+
+    /// How long the proxy keeps an unused connection to a task. Many servers close theirs after 5 s,
+    /// which would fail a request that is sent at that moment.
+    pub const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+    /// While [`Self::DASHBOARD_DIR`] has a file with this prefix and an upstream address, the proxy
+    /// reuses no connection to that address.
+    pub const UNPOOLED_PREFIX: &str = "unpooled-";
 
     /// The range of all upstream addresses.
     pub fn upstream_range() -> Subnet {

@@ -167,6 +167,13 @@ impl OffsiteRepository {
             && !(is_set("AWS_ACCESS_KEY_ID") && is_set("AWS_SECRET_ACCESS_KEY"))
         {
             "S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in --env-file"
+        } else if backend == "rclone" && self.image_name() == DEFAULT_IMAGE {
+            "the default image has no rclone: select one that has with --image"
+        } else if backend == "gs"
+            && self.image_name() == DEFAULT_IMAGE
+            && !is_set("GOOGLE_ACCESS_TOKEN")
+        {
+            "gs: needs a key file inside --image: use s3:storage.googleapis.com/BUCKET with an HMAC key"
         } else if self.environment.iter().any(is_invalid) {
             "an environment variable is malformed"
         } else if self.environment.keys().any(is_reserved) {

@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use bramble_api_types::ingress::{IngressStatus, Proxy, Route, Settings, SettingsUpdate};
 use bramble_cluster::{
     Command, Feature, ServiceId, ServiceSpec, Subnet,
-    ingress::{IngressCommand, IngressSettings, PROXY_SERVICE},
+    ingress::{FORMER_PROXY_IMAGES, IngressCommand, IngressSettings, PROXY_IMAGE, PROXY_SERVICE},
 };
-use bramble_planner::ingress::{problems, route_state, url};
+use bramble_planner::ingress::{image_advance, problems, route_state, url};
 
 use crate::{Control, ControlError, acme, images::resolve};
 
@@ -21,10 +21,12 @@ pub fn status(control: &Control) -> IngressStatus {
             service: state.service(route.service)?.spec.name.clone(),
             service_id: route.service.to_string(),
             port: route.port,
+            upstream_tls: state.has_tls_upstream(&route),
+            proxy_source: state.proxy_source().map(|it| it.to_string()).unwrap_or_default(),
             public: route.is_public,
             state: condition.name().to_owned(),
             message,
-            certificate: (!route.is_local()).then(|| acme::status(&state, &route.host, now)),
+            certificate: acme::status(&state, &route, now),
             host: route.host,
         })
     });
@@ -52,8 +54,17 @@ pub async fn configure(
     if !state.is_ingress_enabled() {
         state.require(Feature::Ingress)?;
     }
+    if update.trusted_proxies.as_ref().is_some_and(|proxies| !proxies.is_empty()) {
+        state.require(Feature::TrustedProxies)?;
+    }
     let image = update.image.map(|image| match image.trim() {
         "" => IngressSettings::default().image,
+        // The full name marks it as the administrator's choice, which is not advanced.
+        image
+            if FORMER_PROXY_IMAGES.contains(&image) && image != state.ingress_settings().image =>
+        {
+            format!("docker.io/library/{image}")
+        }
         image => image.to_owned(),
     });
     // A mistyped image must not replace a proxy that works.
@@ -63,19 +74,37 @@ pub async fn configure(
     {
         resolve::of(control, image, None).await?;
     }
-    let current = control.cluster.state().ingress_settings().clone();
+    let state = control.cluster.state();
+    let current = match state.is_ingress_enabled() {
+        true => state.ingress_settings().clone(),
+        false => state.initial_ingress_settings(),
+    };
+    let subnets = |texts: Vec<String>| texts.iter().map(|it| subnet(it.trim())).collect();
     let settings = IngressSettings {
         image: image.unwrap_or(current.image),
         http_port: update.http_port.unwrap_or(current.http_port),
         https_port: update.https_port.unwrap_or(current.https_port),
-        trusted: match update.trusted_subnets {
-            Some(texts) => texts.iter().map(|it| subnet(it.trim())).collect::<Result<_, _>>()?,
-            None => current.trusted,
-        },
+        trusted: update.trusted_subnets.map_or(Ok(current.trusted), subnets)?,
+        proxies: update.trusted_proxies.map_or(Ok(current.proxies), subnets)?,
     };
     let response = Settings::from(&settings);
     control.cluster.change(Command::Ingress(IngressCommand::Configure(Box::new(settings)))).await?;
     Ok(response)
+}
+
+/// Replaces an earlier release's default image, unless a user has given that name to another image.
+///
+/// # Errors
+/// If the new image is unavailable. The proxy then keeps the one that it has.
+pub async fn advance_image(control: &Control) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    let name = &state.ingress_settings().image;
+    if resolve::overrides_registry(control, crate::lookup::image(&state, name).ok(), name).await {
+        return Ok(());
+    }
+    resolve::of(control, PROXY_IMAGE, None).await?;
+    let Some(command) = image_advance(&control.cluster.state()) else { return Ok(()) };
+    control.cluster.change(command).await.map(drop)
 }
 
 /// Checks a service's routes before it is proposed.
@@ -85,6 +114,7 @@ pub(crate) async fn admit(
     spec: &ServiceSpec,
 ) -> Result<(), ControlError> {
     control.cluster.state().check_route_change(id, spec)?;
+    spec.tls_hosts()?;
     if spec.has_route_labels() { enable(control).await } else { Ok(()) }
 }
 
@@ -93,7 +123,8 @@ pub(crate) async fn admit(
 pub(crate) async fn enable(control: &Control) -> Result<(), ControlError> {
     let state = control.cluster.state();
     if !state.is_ingress_enabled() && state.supports(Feature::Ingress) {
-        control.cluster.change(Command::Ingress(IngressCommand::Enable(Box::default()))).await?;
+        let settings = Box::new(state.initial_ingress_settings());
+        control.cluster.change(Command::Ingress(IngressCommand::Enable(settings))).await?;
     }
     Ok(())
 }

@@ -20,6 +20,6 @@ pub use client::{Body, Client, DownloadError, Redirects, SendError, full_body};
 pub use connector::Connector;
 pub use origin::Origin;
 pub use proxy::{ParseProxyError, Proxies};
-pub use resolver::{resolve, resolve_blocking};
+pub use resolver::{resolve, resolve_blocking, resolve_multicast};
 pub use tcp::connect;
 pub use tls::tls_config;

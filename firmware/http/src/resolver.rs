@@ -45,6 +45,23 @@ pub fn resolve_blocking(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     Ok(interleave(addresses))
 }
 
+/// Resolves a `.local` name by mDNS alone. It blocks for up to 3.5 s.
+pub fn resolve_multicast(host: &str) -> io::Result<Vec<SocketAddr>> {
+    let name = mdns_name(host).ok_or(io::ErrorKind::InvalidInput)?;
+    cached(&name).map_or_else(|| multicast(&name).inspect(|found| remember(name, found)), Ok)
+}
+
+fn cached(name: &str) -> Option<Vec<SocketAddr>> {
+    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    cache.retain(|_, (time, _)| time.elapsed() < CACHE_TIME);
+    cache.get(name).map(|(_, addresses)| addresses.clone())
+}
+
+fn remember(name: String, addresses: &[SocketAddr]) {
+    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    cache.insert(name, (Instant::now(), addresses.to_vec()));
+}
+
 fn mdns_name(host: &str) -> Option<String> {
     let name = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
     let is_valid = name.split('.').all(|label| (1..64).contains(&label.len()));
@@ -61,10 +78,8 @@ fn unicast(host: &str) -> io::Result<Vec<SocketAddr>> {
 
 /// Queries DNS and mDNS concurrently, so that a dead DNS server causes no delay.
 fn resolve_local(host: &str, name: String) -> io::Result<Vec<SocketAddr>> {
-    let cache = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-    cache().retain(|_, (time, _)| time.elapsed() < CACHE_TIME);
-    if let Some((_, addresses)) = cache().get(&name) {
-        return Ok(addresses.clone());
+    if let Some(addresses) = cached(&name) {
+        return Ok(addresses);
     }
     let (sender, results) = mpsc::sync_channel(2);
     let (unicast_sender, unicast_host) = (sender.clone(), host.to_owned());
@@ -80,7 +95,7 @@ fn resolve_local(host: &str, name: String) -> io::Result<Vec<SocketAddr>> {
     for result in results {
         match result {
             Ok(addresses) => {
-                cache().insert(name, (Instant::now(), addresses.clone()));
+                remember(name, &addresses);
                 return Ok(addresses);
             }
             Err(error) => reasons.push(error.to_string()),

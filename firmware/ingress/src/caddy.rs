@@ -3,14 +3,20 @@
 //! Caddy expands `{placeholders}` in most strings, so JSON escaping is not enough: only validated
 //! host names, addresses and base64url tokens are inserted.
 
+mod client;
+mod pool;
+
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use bramble_cluster::{
-    ClusterState, Lan, MappedIngress,
+    ClusterState, Lan, MappedIngress, Subnet,
     ingress::{PROXY_TARGET_PORTS, Route},
 };
 use bramble_planner::ingress::{RUNTIME_DIR, upstreams, url};
 use serde_json::{Value, json};
+
+use self::client::Client;
+pub(crate) use self::pool::pool_connections;
 
 const NOT_RESPONDING: &str = "This application is not responding. It may be stopped, still \
                               starting, or listening on a different port than its route names.\n";
@@ -25,6 +31,7 @@ pub(crate) struct Configuration {
     /// Host name, token and key authorization of each pending HTTP-01 challenge.
     challenges: Vec<[String; 3]>,
     lan: Lan,
+    proxies: Vec<Subnet>,
 }
 
 struct Site {
@@ -33,6 +40,7 @@ struct Site {
     url: String,
     /// Whether its service is closed to clients.
     is_gated: bool,
+    has_tls_upstream: bool,
     /// The chain and the private key, as PEM.
     certificate: Option<(String, String)>,
 }
@@ -44,22 +52,36 @@ impl Configuration {
                 .certificate_for(&route.host)
                 .map(|it| (it.chain.clone(), String::from_utf8_lossy(&it.key).into_owned()));
             let is_gated = state.service(route.service).is_some_and(|service| service.is_gated);
-            Site { url: url(state, &route), route, upstream, is_gated, certificate }
+            let has_tls_upstream = state.has_tls_upstream(&route);
+            Site {
+                url: url(state, &route),
+                has_tls_upstream,
+                route,
+                upstream,
+                is_gated,
+                certificate,
+            }
         });
         let challenges = state
             .http_challenges()
             .map(|(host, token, proof)| [host.to_owned(), token.to_owned(), proof.to_owned()]);
-        Self { sites: sites.collect(), challenges: challenges.collect(), lan: state.lan() }
+        Self {
+            sites: sites.collect(),
+            challenges: challenges.collect(),
+            lan: state.lan(),
+            proxies: state.ingress_settings().proxies.clone(),
+        }
     }
 
     pub(crate) fn render(&self) -> Value {
         let [http_port, https_port] = PROXY_TARGET_PORTS;
         let mut plain: Vec<Value> = self.challenges.iter().filter_map(challenge).collect();
         plain.extend(self.routes(|site| match site.certificate {
-            Some(_) => redirect(site),
-            None => forward(site),
+            // A device that lacks the local CA still needs HTTP.
+            Some(_) if !site.route.is_local() => redirect(site),
+            _ => forward(site, Client::Direct),
         }));
-        let mut https = server(https_port, &self.routes(forward));
+        let mut https = server(https_port, &self.routes(|site| forward(site, Client::Direct)));
         https["tls_connection_policies"] = self.tls_policies();
         json!({
             "admin": {
@@ -83,10 +105,16 @@ impl Configuration {
     /// One matcher guards all private routes and the dashboard. Outsiders get the same response
     /// from those as for an unknown name.
     fn routes(&self, handler: fn(&Site) -> Value) -> Vec<Value> {
-        let (mut public, mut private) = (Vec::new(), Vec::new());
+        let (mut public, mut private) = (vec![client::remove_claims()], Vec::new());
+        let not_found = json!({"handle": [text(404, "Not found\n")]});
+        if !self.proxies.is_empty() {
+            let sites = self.sites.iter().filter(|site| site.route.is_public);
+            let routes = Vec::from_iter(sites.map(|it| by_host(it, &forward(it, Client::Relayed))));
+            public.push(client::relayed(&self.proxies, &routes, &not_found));
+        }
         for site in &self.sites {
             let list = if site.route.is_public { &mut public } else { &mut private };
-            list.push(json!({"match": [{"host": [site.route.host]}], "handle": [handler(site)]}));
+            list.push(by_host(site, &handler(site)));
         }
         private.push(json!({"handle": [{
             "handler": "reverse_proxy",
@@ -96,7 +124,7 @@ impl Configuration {
             "match": [self.lan_matcher()],
             "handle": [{"handler": "subroute", "routes": private}],
         }));
-        public.push(json!({"handle": [text(404, "Not found\n")]}));
+        public.push(not_found);
         public
     }
 
@@ -167,17 +195,35 @@ fn server(port: u16, routes: &[Value]) -> Value {
     })
 }
 
-/// Dials for each request, because a pooled connection to a lost node would hang.
-fn forward(site: &Site) -> Value {
+fn by_host(site: &Site, handler: &Value) -> Value {
+    json!({"match": [{"host": [site.route.host]}], "handle": [handler]})
+}
+
+/// Dials for each request, until a node applies [`pool_connections`].
+fn forward(site: &Site, client: Client) -> Value {
     if site.is_gated {
         return unavailable(UPDATING);
     }
-    json!({
+    // Caddy always retries a failed dial, and other failures for the requests that match.
+    let no_request = json!([{"not": [{}]}]);
+    let mut handler = json!({
         "handler": "reverse_proxy",
         "upstreams": [{"dial": site.upstream}],
         "transport": {"protocol": "http", "dial_timeout": "400ms", "keep_alive": {"enabled": false}},
-        "load_balancing": {"try_duration": "3s", "try_interval": "50ms"},
-    })
+        "load_balancing": {"try_duration": "3s", "try_interval": "50ms", "retry_match": no_request},
+    });
+    if site.has_tls_upstream {
+        // Applications sign their own certificates, and the mesh decides which task is reached.
+        handler["transport"]["tls"] = json!({
+            "insecure_skip_verify": true,
+            "server_name": site.route.host,
+            "handshake_timeout": "30s",
+        });
+        // One long stream would keep an HTTP/2 connection to a former backend in its pool.
+        handler["transport"]["versions"] = json!(["1.1"]);
+    }
+    client.identify(&mut handler);
+    handler
 }
 
 fn unavailable(reason: &str) -> Value {

@@ -1,12 +1,16 @@
 //! The leader's loop, which keeps the proxy's service and configuration current.
 
-use std::{convert::Infallible, mem::replace, sync::Arc};
+use std::{convert::Infallible, mem::replace, sync::Arc, time::Duration};
 
 use bramble_cluster::{ClusterState, Command, ingress::PROXY_SERVICE};
-use bramble_control::{Control, ControlError, images::resolve, leader_loop};
-use bramble_planner::ingress::{next_command, problems};
+use bramble_control::{
+    Control, ControlError, images::resolve, ingress::advance_image, leader_loop,
+};
+use bramble_planner::ingress::{image_advance, next_command, problems};
 
 use crate::caddy::Configuration;
+
+const ADVANCE_RETRY: Duration = Duration::from_secs(3_600);
 
 /// Deploys the proxy whenever this node leads, and passes health warnings to `warn`.
 ///
@@ -16,7 +20,13 @@ pub async fn run(
     control: Arc<Control>,
     warn: impl Fn(Vec<String>),
 ) -> Result<Infallible, ControlError> {
-    leader_loop::run(&control.cluster, "ingress", &warn, || lead(&control, &warn)).await
+    let work = || async {
+        tokio::select! {
+            result = lead(&control, &warn) => result,
+            result = keep_image_current(&control) => result,
+        }
+    };
+    leader_loop::run(&control.cluster, "ingress", &warn, work).await
 }
 
 async fn lead(control: &Control, warn: &impl Fn(Vec<String>)) -> Result<Infallible, ControlError> {
@@ -37,6 +47,17 @@ async fn lead(control: &Control, warn: &impl Fn(Vec<String>)) -> Result<Infallib
         }
         warn(warnings.iter().map(|text| format!("ingress: {text}")).collect());
         states.wait_for(|next| replace(&mut state, Arc::clone(next)).may_alter_proxy(next)).await?;
+    }
+}
+
+async fn keep_image_current(control: &Control) -> Result<Infallible, ControlError> {
+    let mut states = control.cluster.states.clone();
+    loop {
+        states.wait_for(|state| image_advance(state).is_some()).await?;
+        if let Err(error) = advance_image(control).await {
+            tracing::debug!(%error, "the ingress proxy keeps its image");
+        }
+        tokio::time::sleep(ADVANCE_RETRY).await;
     }
 }
 

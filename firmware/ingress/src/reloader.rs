@@ -21,7 +21,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::caddy::{admin_socket, delay_stream_close};
+use crate::caddy::{admin_socket, delay_stream_close, pool_connections};
 
 const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_FIRST: Duration = Duration::from_millis(50);
@@ -134,6 +134,7 @@ async fn load(
     if let Some(Value::Array(tags)) = json.pointer_mut("/apps/tls/certificates/load_files/0/tags") {
         tags.push(fingerprint.into());
     }
+    pool_connections(&mut json);
     if post(&path, "/adapt", "text/caddyfile", STREAM_DELAY_PROBE.to_owned()).await?.is_ok() {
         delay_stream_close(&mut json);
     }

@@ -45,6 +45,7 @@ pub async fn serve_containers(
     map: watch::Receiver<Arc<NetworkMap>>,
     links: &ContainerLinks,
     resolv_conf: PathBuf,
+    proxy_dir: PathBuf,
     keys: TunnelKeys,
     problem: watch::Sender<Option<String>>,
 ) -> Infallible {
@@ -53,7 +54,7 @@ pub async fn serve_containers(
     beside.spawn(shared_address::share_address(board, map.clone(), problem));
     beside.spawn(answer_names(links.clone(), map.clone(), resolv_conf));
     tokio::select! {
-        never = keep_mesh(board, &map, links, &keys) => never,
+        never = keep_mesh(board, &map, links, &keys, &proxy_dir) => never,
         never = keys.renew() => never,
         ended = beside.join_next() => match ended {
             Some(Ok(never)) => never,
@@ -71,6 +72,7 @@ async fn keep_mesh(
     map: &watch::Receiver<Arc<NetworkMap>>,
     links: &ContainerLinks,
     keys: &TunnelKeys,
+    proxy_dir: &Path,
 ) -> Infallible {
     loop {
         let (sender, silent) = watch::channel(std::collections::BTreeSet::new());
@@ -80,6 +82,7 @@ async fn keep_mesh(
             containers,
             silent,
             keys: keys.clone(),
+            proxy_dir: Some(proxy_dir.to_owned()),
             are_rules_pending: links.expect_rules(),
         };
         let work = async move {
@@ -104,6 +107,7 @@ pub async fn serve_containers_alone(links: &ContainerLinks, resolv_conf: PathBuf
         containers,
         silent,
         keys,
+        proxy_dir: None,
         are_rules_pending: links.expect_rules(),
     };
     tokio::select! {

@@ -19,13 +19,14 @@ mod flushes;
 mod keys;
 mod occupied;
 mod plan;
+mod pools;
 mod routes;
 mod rules;
 mod secure;
 mod tunnel;
 mod volume_tunnel;
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
 
 use bramble_cluster::{NetworkMap, NodeId};
 use nlink::{
@@ -35,8 +36,8 @@ use nlink::{
 use tokio::{sync::watch, time::sleep};
 
 use self::{
-    deletions::Deletions, flushes::Flushes, plan::Plan, rules::Rules, secure::SecureTunnel,
-    tunnel::Tunnel,
+    deletions::Deletions, flushes::Flushes, plan::Plan, pools::Pools, rules::Rules,
+    secure::SecureTunnel, tunnel::Tunnel,
 };
 pub use self::{keys::TunnelKeys, occupied::is_own_listener, volume_tunnel::VolumeTunnel};
 use crate::{
@@ -70,6 +71,8 @@ pub struct MeshInputs {
     pub keys: TunnelKeys,
     /// Set while the node has no rules, unless installing them has failed.
     pub are_rules_pending: watch::Sender<bool>,
+    /// The directory in memory that the ingress proxy mounts.
+    pub proxy_dir: Option<PathBuf>,
 }
 
 /// The kernel's side of the mesh.
@@ -88,17 +91,19 @@ struct Kernel {
 pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
     let mut kernel = None;
     let mut applied = Plan::default();
+    let mut pools = Pools::new(inputs.proxy_dir.take());
     let mut complaint = String::new();
     loop {
         let map = Arc::clone(&inputs.map.borrow_and_update());
         let proxy_ports = plan::ingress::proxy_ports(&map);
         let occupied = occupied::among(&proxy_ports);
+        let silent = inputs.silent.borrow_and_update().clone();
         let plan = {
             let containers = Arc::clone(&inputs.containers.borrow_and_update());
-            let silent = inputs.silent.borrow_and_update().clone();
             Plan::new(&map.of_mesh(), board, &containers, &silent, &applied)
                 .without_ports(&occupied)
         };
+        pools.suspend(&plan, &applied, silent);
         let result = blocking(apply(&mut kernel, &plan, &applied, &inputs.keys)).await;
         inputs.are_rules_pending.send_replace(result.is_ok() && plan.own.is_none());
         let done = match result {
@@ -108,6 +113,7 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
                 tokio::select! {
                     changed = changed(&mut inputs, kernel) => changed,
                     () = occupied::changed(&proxy_ports, &occupied) => Ok(()),
+                    never = pools.resume() => match never {},
                 }
             }
             Err(error) => Err(error),

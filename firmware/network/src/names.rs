@@ -1,11 +1,12 @@
 //! The DNS server for containers. It resolves services and tasks on the client's networks, and
-//! forwards other queries to the node's resolvers.
+//! forwards other queries to the node's resolvers, and those for `.local` names also to mDNS.
 //!
 //! One server handles all of a node's containers and identifies them by source address. It responds
 //! from the current network map, caches nothing and tells clients not to cache. It never denies a
 //! name that is in the map or invents one that is not.
 
 mod answer;
+mod local;
 mod message;
 mod own;
 mod places;
@@ -18,13 +19,15 @@ use std::{
     io,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
 use bramble_cluster::{ContainerId, NetworkId, NetworkMap};
 use bramble_threads::JoinSet;
-use domain::base::iana::Rcode;
+use domain::base::iana::{Rcode, Rtype};
+use futures_util::future::{Either, select};
 use tokio::{
     net::{TcpListener, TcpStream, UdpSocket},
     sync::watch,
@@ -33,7 +36,7 @@ use tokio::{
 
 use crate::random::Random;
 use answer::{Answer, Record, answer};
-use message::{QUERY_BYTES_MAX, Query, Transport};
+use message::{QUERY_BYTES_MAX, Query, Relayed, Transport};
 pub use own::OwnNames;
 use places::{Place, Places};
 
@@ -244,6 +247,37 @@ impl Sources {
         Some(Step::Relay(Relay { query, asker, is_certain }))
     }
 
+    /// Queries the resolvers. For a `.local` name, the first of them and mDNS to know it answers.
+    async fn look_up(
+        &self,
+        query: &Query,
+        resolvers: &[SocketAddr],
+        transport: Transport,
+    ) -> Option<Relayed> {
+        let unicast = pin!(relay::relay(query, resolvers, transport));
+        let Some(question) = query.question().filter(local::is_local) else { return unicast.await };
+        let found = |records: Vec<Record>| Relayed {
+            bytes: query.answer(Rcode::NOERROR, &records, transport),
+            code: Rcode::NOERROR,
+            has_records: !records.is_empty(),
+        };
+        if let Some(records) = local::in_cluster(&question, &self.map.borrow()) {
+            return Some(found(records));
+        }
+        match select(unicast, pin!(local::on_lan(&question))).await {
+            // Most hosts have no AAAA record, and their clients must not wait for mDNS.
+            Either::Left((Some(answer), _))
+                if answer.code == Rcode::NOERROR
+                    && (answer.has_records || question.kind == Rtype::AAAA) =>
+            {
+                Some(answer)
+            }
+            Either::Left((answer, multicast)) => multicast.await.map(found).or(answer),
+            Either::Right((Some(records), _)) => Some(found(records)),
+            Either::Right((None, unicast)) => unicast.await,
+        }
+    }
+
     /// Returns the upstream response, or SERVFAIL if there is none.
     async fn relay(&self, relay: Relay, transport: Transport) -> Vec<u8> {
         let mut resolvers = relay.asker.resolvers.clone();
@@ -251,7 +285,7 @@ impl Sources {
             resolvers = resolvers::read(&self.resolv_conf).await;
         }
         resolvers.retain(|resolver| resolver.ip() != self.own);
-        match relay::relay(&relay.query, &resolvers, transport).await {
+        match self.look_up(&relay.query, &resolvers, transport).await {
             // The name may be a cluster name that is not in the map yet, so do not deny it.
             Some(answer) if answer.code == Rcode::NXDOMAIN && !relay.is_certain => {
                 relay.failure(transport)

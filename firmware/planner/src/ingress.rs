@@ -8,7 +8,10 @@ use std::{collections::BTreeSet, net::SocketAddr};
 use bramble_cluster::{
     ClusterState, Command, ContainerNetwork, Content, Feature, MappedIngress, PortProtocol,
     Service, ServiceId,
-    ingress::{IngressCommand, PROXY_SECRET, PROXY_SERVICE, Route},
+    ingress::{
+        FORMER_PROXY_IMAGES, IngressCommand, IngressSettings, PROXY_IMAGE, PROXY_SECRET,
+        PROXY_SERVICE, Route,
+    },
 };
 
 pub use self::{
@@ -22,7 +25,8 @@ pub fn next_command(state: &ClusterState, render: impl FnOnce() -> Content) -> O
     let (id, has_routes) = (PROXY_SERVICE, !state.routes().is_empty());
     if !state.is_ingress_enabled() {
         let is_due = has_routes && state.supports(Feature::Ingress);
-        return is_due.then(|| Command::Ingress(IngressCommand::Enable(Box::default())));
+        let enable = || IngressCommand::Enable(Box::new(state.initial_ingress_settings()));
+        return is_due.then(|| Command::Ingress(enable()));
     }
     let (service, secret) = (state.service(id), state.documents().get(&PROXY_SECRET));
     if !has_routes || free_ports(state) == [None, None] {
@@ -41,6 +45,15 @@ pub fn next_command(state: &ClusterState, render: impl FnOnce() -> Content) -> O
         Some(service) if service.spec == *spec => None,
         Some(service) => Some(Command::UpdateService { id, version: service.version, spec }),
     }
+}
+
+/// The change from an earlier release's default image to this release's, if the proxy needs it.
+pub fn image_advance(state: &ClusterState) -> Option<Command> {
+    let settings = state.service(PROXY_SERVICE).map(|_| state.ingress_settings())?;
+    FORMER_PROXY_IMAGES.contains(&settings.image.as_str()).then(|| {
+        let settings = IngressSettings { image: PROXY_IMAGE.to_owned(), ..settings.clone() };
+        Command::Ingress(IngressCommand::Configure(Box::new(settings)))
+    })
 }
 
 /// The configured HTTP and HTTPS ports, unless a user's service needs them.
@@ -70,6 +83,7 @@ pub(crate) fn mapped(state: &ClusterState) -> Option<MappedIngress> {
     let mut mapped = MappedIngress {
         proxy: state.service(PROXY_SERVICE).map(|service| service.id),
         trusted: state.ingress_settings().trusted.clone(),
+        local_ca: state.local_ca().map(|ca| ca.revision),
         ..MappedIngress::default()
     };
     for (route, address) in upstreams(state) {

@@ -16,6 +16,8 @@ use bramble_control::{
 use tokio::time::{sleep, timeout};
 
 const STACK: &str = "mqtt";
+/// The release series that the tests run, and the default of earlier releases.
+const IMAGES: [&str; 2] = ["eclipse-mosquitto:2.0", "eclipse-mosquitto:2"];
 const SERVICE: &str = "mqtt_broker";
 const SECRET: &str = "mqtt_login";
 /// A part of the entrypoint in every release. It identifies a broker whose owner is not recorded.
@@ -75,8 +77,12 @@ pub(crate) async fn maintain(
 }
 
 async fn deploy(control: &Arc<Control>, login: &str) -> Result<(), ControlError> {
+    // A cluster that has only the former image may be offline.
+    let state = control.cluster.state();
+    let image =
+        IMAGES.into_iter().find(|it| state.image_by_name(it).is_some()).unwrap_or(IMAGES[0]);
     let sources = StackSources {
-        compose: include_str!("builtin_broker.yaml").to_owned(),
+        compose: include_str!("builtin_broker.yaml").replace(IMAGES[0], image),
         environment: [("LOGIN".to_owned(), format!("{login}\n"))].into(),
         ..StackSources::default()
     };

@@ -1,6 +1,6 @@
 services:
   broker:
-    image: eclipse-mosquitto:2
+    image: eclipse-mosquitto:2.0
     entrypoint:
       - sh
       - -ec

@@ -52,6 +52,14 @@ impl Home {
             .run(&format!("docker service create -d --name {name} -e APP={name} {options} app"));
     }
 
+    /// Creates a service that runs Caddy as an application.
+    pub(crate) fn create_caddy(&self, name: &str, options: &str, arguments: &str) {
+        let image = caddy_image::NAME;
+        self.project.run(&format!(
+            "docker service create -d --name {name} {options} {image} caddy {arguments}"
+        ));
+    }
+
     /// A request for `url`, sent to 10.67.0.`host` whatever its name. It prints the body and the status.
     pub(crate) fn curl(&self, host: u8, url: &str) -> Command {
         let mut curl = self.computer.command("curl");

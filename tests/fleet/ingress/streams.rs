@@ -1,7 +1,7 @@
 //! WebSockets and uploads over HTTPS. The test is the backend, in a task's network namespace.
 
 use std::{
-    io::{BufRead, BufReader, Read, Write},
+    io::{BufReader, Read, Write},
     net::{TcpListener, TcpStream},
     process::Stdio,
     time::{Duration, Instant},
@@ -9,7 +9,7 @@ use std::{
 
 use bramble_tests::traffic::on;
 
-use super::fixture::Home;
+use super::{fixture::Home, http::read_head};
 use crate::lab::both;
 
 const MIB: usize = 1 << 20;
@@ -112,11 +112,6 @@ fn blocks(mut consume: impl FnMut(&[u8])) {
         block[..size_of::<usize>()].copy_from_slice(&number.to_be_bytes());
         consume(&block);
     }
-}
-
-fn read_head(stream: &mut impl BufRead) -> String {
-    let lines = stream.lines().map_while(Result::ok).take_while(|line| !line.is_empty());
-    Vec::from_iter(lines).join("\n")
 }
 
 fn expect(stream: &mut impl Read, expected: &[u8]) {

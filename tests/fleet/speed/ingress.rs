@@ -10,7 +10,10 @@ use bramble_tests::figures;
 use super::MIB;
 use crate::{
     footprint::memory,
-    ingress::fixture::{FLOATING, Home, PROXY},
+    ingress::{
+        fixture::{FLOATING, Home, PROXY},
+        http::Client,
+    },
 };
 
 const URL: &str = "https://photos.example.org";
@@ -85,4 +88,41 @@ fn the_proxy_uses_memory_only_while_a_route_exists() {
     home.await_page(1, "http://bramble.local", "[307]");
     sleep(Duration::from_secs(15));
     figures::tell("ingress-memory-unused", resident(), "MiB");
+}
+
+#[test]
+fn a_route_is_compared_with_caddy_configured_by_hand() {
+    let home = Home::new(1);
+    home.project.run("docker network create -d overlay web");
+    let route = "--network web -l bramble.ingress=web.local:8000";
+    home.create_caddy("web", route, "respond --listen :8000 --body hello");
+    let port = "--network web -p mode=host,published=8080,target=80";
+    home.create_caddy("manual", port, "reverse-proxy --from http://web.local --to web:8000");
+    home.await_page(1, "http://web.local", "hello");
+    home.await_page(1, "http://web.local:8080", "hello");
+    let ratios = [1, 8, 32].map(|clients| {
+        // Short alternating rounds give both the same background load.
+        let rounds = (0..21).map(|_| load(&home, 80, clients) / load(&home, 8080, clients));
+        let mut rounds = Vec::from_iter(rounds);
+        rounds.sort_by(f64::total_cmp);
+        println!("{clients} clients: {rounds:.2?}");
+        rounds[rounds.len() / 2]
+    });
+    figures::tell("ingress-request-time", ratios.into_iter().fold(0.0, f64::max), "times");
+}
+
+/// The seconds that a fixed number of requests take.
+fn load(home: &Home, port: u16, clients: usize) -> f64 {
+    let connections = Vec::from_iter((0..clients).map(|_| Client::connect(home, 1, port)));
+    let started = Instant::now();
+    scope(|scope| {
+        for mut client in connections {
+            scope.spawn(move || {
+                for _ in 0..2_048 / clients {
+                    assert_eq!(client.send("GET", "web.local"), "hello");
+                }
+            });
+        }
+    });
+    started.elapsed().as_secs_f64()
 }

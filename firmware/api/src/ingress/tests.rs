@@ -50,11 +50,12 @@ async fn settings_change_one_at_a_time_and_invalid_ones_change_nothing() {
         json!({"HttpPort": 81, "TrustedSubnets": ["lan"]}),
         json!({"Image": "not an image"}),
         json!({"Port": 81}),
+        json!({"TrustedProxies": ["0.0.0.0/0"]}),
     ] {
         assert_eq!(node.post(SETTINGS, &invalid).await.status, 400, "{invalid}");
     }
     let expected = json!({
-        "Image": "caddy:2", "HttpPort": 8080, "HttpsPort": 443, "TrustedSubnets": ["192.168.1.1/32"],
+        "Image": "caddy:2.11.2", "HttpPort": 8080, "HttpsPort": 443, "TrustedSubnets": ["192.168.1.1/32"],
     });
     assert_eq!(node.get(SETTINGS).await.json(), expected);
 }

@@ -17,12 +17,14 @@ pub enum IngressCommand {
     Config(Config),
     /// Manage the HTTPS certificates of routes
     Cert(super::certificates::Certificates),
+    /// Manage the local CA, which provides HTTPS for .local names and the dashboard
+    Ca(super::local_ca::LocalCa),
 }
 
 /// The settings to change.
 #[derive(Debug, Args)]
 pub struct Config {
-    /// Caddy image, version 2.6 or later (default caddy:2)
+    /// Caddy image, version 2.6 or later (default caddy:2.11.2)
     #[arg(long)]
     image: Option<String>,
     /// Port for HTTP on every node (default 80)
@@ -37,6 +39,12 @@ pub struct Config {
     /// Remove all trusted subnets
     #[arg(long, conflicts_with = "trusted_subnets")]
     no_trusted_subnets: bool,
+    /// Addresses of tunnels or proxies that relay internet clients; replaces the current list
+    #[arg(long = "trusted-proxy", value_name = "CIDR", value_delimiter = ',')]
+    trusted_proxies: Option<Vec<String>>,
+    /// Remove all trusted proxies
+    #[arg(long, conflicts_with = "trusted_proxies")]
+    no_trusted_proxies: bool,
     #[command(flatten)]
     format: InspectFormat,
 }
@@ -46,6 +54,7 @@ impl IngressCommand {
         match self {
             Self::Ls(format) => list(client, &format).await,
             Self::Cert(certificates) => certificates.run(client).await,
+            Self::Ca(ca) => ca.run(client).await,
             Self::Config(config) => config.run(client).await,
         }
     }
@@ -58,6 +67,7 @@ impl Config {
             http_port: self.http_port,
             https_port: self.https_port,
             trusted_subnets: self.no_trusted_subnets.then(Vec::new).or(self.trusted_subnets),
+            trusted_proxies: self.no_trusted_proxies.then(Vec::new).or(self.trusted_proxies),
         };
         let (path, query) = ("/bramble/ingress/settings", Query::new());
         let settings: Settings = match update == SettingsUpdate::default() {
@@ -65,14 +75,16 @@ impl Config {
             false => client.post(path, &query, &update).await?,
         };
         self.format.print(&settings, || {
-            let Settings { image, http_port, https_port, trusted_subnets } = &settings;
-            let subnets = trusted_subnets.join(", ");
-            let subnets = if subnets.is_empty() { "none" } else { subnets.as_str() };
+            let Settings { image, http_port, https_port, trusted_subnets, trusted_proxies } =
+                &settings;
+            let [subnets, proxies] = [trusted_subnets, trusted_proxies]
+                .map(|list| if list.is_empty() { "none".to_owned() } else { list.join(", ") });
             print(&format!(
                 "Image:            {image}\n\
                  HTTP port:        {http_port}\n\
                  HTTPS port:       {https_port}\n\
-                 Trusted subnets:  {subnets}\n"
+                 Trusted subnets:  {subnets}\n\
+                 Trusted proxies:  {proxies}\n"
             ))
         })
     }
@@ -88,6 +100,7 @@ async fn list(client: &Client, format: &ListFormat) -> Result<()> {
         ("ACCESS", "Access"),
         ("STATE", "State"),
         ("CERTIFICATE", "Certificate"),
+        ("PROXY SOURCE", "ProxySource"),
     ]);
     for route in routes {
         if route.state == "unavailable" && !problems.contains(&route.message) {
@@ -103,6 +116,8 @@ async fn list(client: &Client, format: &ListFormat) -> Result<()> {
             ("Port", route.port.to_string()),
             ("Access", if route.public { "public" } else { "private" }.to_owned()),
             ("State", route.state),
+            ("ProxySource", route.proxy_source),
+            ("UpstreamTls", route.upstream_tls.to_string()),
             ("Message", route.message),
             ("Certificate", route.certificate.map(describe).unwrap_or_default()),
         ]);

@@ -95,7 +95,7 @@ impl ClusterState {
 }
 
 fn check_settings(settings: &IngressSettings) -> Result<(), Rejection> {
-    let IngressSettings { image, http_port, https_port, trusted } = settings;
+    let IngressSettings { image, http_port, https_port, trusted, proxies } = settings;
     image.parse::<ImageName>().map_err(|error| Rejection::invalid("image", error.to_string()))?;
     for (field, port) in [("HTTP port", http_port), ("HTTPS port", https_port)] {
         if *port == 0 {
@@ -107,6 +107,13 @@ fn check_settings(settings: &IngressSettings) -> Result<(), Rejection> {
     }
     if http_port == https_port {
         return Err(Rejection::invalid("HTTPS port", "it must differ from the HTTP port"));
+    }
+    if proxies.len() > limits::TRUSTED_SUBNETS {
+        return Err(Rejection::over("trusted proxies", limits::TRUSTED_SUBNETS));
+    }
+    if let Some(subnet) = proxies.iter().find(|subnet| subnet.prefix() < limits::TRUSTED_PREFIX) {
+        let reason = format!("{subnet} is too large: clients in it could forge their address");
+        return Err(Rejection::invalid("trusted proxy", reason));
     }
     if trusted.len() > limits::TRUSTED_SUBNETS {
         return Err(Rejection::over("trusted subnets", limits::TRUSTED_SUBNETS));

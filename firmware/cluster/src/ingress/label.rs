@@ -8,7 +8,10 @@ use crate::{ContainerNetwork, Rejection, ServiceId, ServiceSpec, limits};
 pub const ROUTE_LABEL: &str = "bramble.ingress";
 /// The label that opens routes to the internet: `true`, `false` or comma-separated host names.
 pub const PUBLIC_LABEL: &str = "bramble.ingress.public";
+/// The label for routes whose port serves HTTPS, with the same values as [`PUBLIC_LABEL`].
+pub const TLS_LABEL: &str = "bramble.ingress.upstream-tls";
 
+const EXPECTED_HOSTS: &str = "expected true, false or host names from the label bramble.ingress";
 const HOST_BYTES: usize = 253;
 const PART_BYTES: usize = 63;
 /// How much of an invalid value an error repeats.
@@ -18,8 +21,30 @@ impl ServiceSpec {
     /// The values of [`ROUTE_LABEL`] and [`PUBLIC_LABEL`]. Container labels count too, because
     /// Compose's `labels` key sets those.
     pub fn route_labels(&self) -> [Option<&String>; 2] {
-        [ROUTE_LABEL, PUBLIC_LABEL]
-            .map(|key| self.labels.get(key).or_else(|| self.task.container.labels.get(key)))
+        [ROUTE_LABEL, PUBLIC_LABEL].map(|key| self.route_label(key))
+    }
+
+    fn route_label(&self, key: &str) -> Option<&String> {
+        self.labels.get(key).or_else(|| self.task.container.labels.get(key))
+    }
+
+    /// The host names that [`TLS_LABEL`] selects. `apply` does not check that label, because earlier
+    /// releases accept any value.
+    pub fn tls_hosts(&self) -> Result<Vec<String>, Rejection> {
+        let value = self.route_label(TLS_LABEL).map_or("", |it| it.trim());
+        if value.is_empty() || value.eq_ignore_ascii_case("false") {
+            return Ok(Vec::new());
+        }
+        let routes = self.routes(ServiceId::default())?;
+        let hosts: Vec<String> = routes.into_iter().map(|route| route.host).collect();
+        if hosts.is_empty() || value.eq_ignore_ascii_case("true") {
+            return Ok(hosts);
+        }
+        let select = |entry| {
+            let host = Some(normalize(entry)).filter(|host| hosts.contains(host));
+            host.ok_or_else(|| invalid(TLS_LABEL, entry, EXPECTED_HOSTS))
+        };
+        entries(value).map(select).collect()
     }
 
     /// Whether it requests routes. An empty label, as from an unset variable, requests none.
@@ -64,8 +89,7 @@ fn mark_public(routes: &mut [Route], value: &str) -> Result<(), Rejection> {
         for entry in entries(value) {
             let host = normalize(entry);
             let Some(route) = routes.iter_mut().find(|route| route.host == host) else {
-                let reason = "expected true, false or host names from the label bramble.ingress";
-                return Err(invalid(PUBLIC_LABEL, entry, reason));
+                return Err(invalid(PUBLIC_LABEL, entry, EXPECTED_HOSTS));
             };
             if route.is_local() {
                 return Err(invalid(PUBLIC_LABEL, entry, "a .local name is always private"));
@@ -77,6 +101,10 @@ fn mark_public(routes: &mut [Route], value: &str) -> Result<(), Rejection> {
 }
 
 fn parse_route(entry: &str) -> Result<(String, u16), &'static str> {
+    if entry.starts_with("https://") {
+        return Err("expected HOST:PORT without a scheme or path; if the container serves HTTPS, \
+                    add the label bramble.ingress.upstream-tls=true");
+    }
     if entry.contains('/') {
         return Err("expected HOST:PORT without a scheme or path, such as photos.local:2283");
     }

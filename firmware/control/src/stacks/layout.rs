@@ -30,6 +30,9 @@ use crate::{
     volume_survey::{FoundVolume, Query, Survey},
 };
 
+const EDIT_ADVICE: &str =
+    "edit the volume's files in the dashboard, or overwrite them with `bramble volume cp`";
+
 /// Lays out the volumes of a stack without changing anything. Runs on the leader.
 pub async fn plan(
     control: &Control,
@@ -40,7 +43,10 @@ pub async fn plan(
     let layout = async {
         // An image declares volumes, so its digest is chosen first.
         let pinned = digests::pin(control, &stack, &mut request, credentials.as_ref()).await?;
-        decide(&gather(control, stack, request, credentials).await?, pinned)
+        let facts = gather(control, stack, request, credentials).await?;
+        let mut layout = decide(&facts, pinned)?;
+        layout.warnings.extend(Box::pin(predict_skipped(control, &facts, &layout)).await);
+        Ok(layout)
     };
     layout.await.unwrap_or_else(|it| Layout { refusal: Some(it), ..Layout::default() })
 }
@@ -53,26 +59,48 @@ pub async fn skipped_files(control: &Control, stack: &str) -> Vec<String> {
     let warnings = own.filter(|volume| !volume.skipped.is_empty()).map(|volume| {
         let (name, files) = (&volume.name, &volume.skipped);
         let path = volume.labels.get(DIRECTORY_LABEL).unwrap_or(name);
-        format!(
-            "{path}: skipped {files} to protect the data in volume {name}: use `bramble volume cp` \
-             to overwrite it"
-        )
+        format!("{path}: skipped {files} to protect the data in volume {name}: {EDIT_ADVICE}")
     });
     warnings.chain(leftover_files(&control.cluster.state(), &survey, stack)).collect()
+}
+
+/// Warnings about the files that a deployment would not write to existing volumes.
+async fn predict_skipped(control: &Control, facts: &Facts, layout: &Layout) -> Vec<String> {
+    let (mut query, mut warnings) = (Query::default(), Vec::new());
+    for (directory, sources) in &layout.contents {
+        let volume = paths::volume_name(&facts.stack, directory);
+        for (subpath, source) in sources.iter().filter(|_| facts.has_volume(&volume)) {
+            for (path, file) in
+                facts.paths.get(&absolute(source)).into_iter().flat_map(|it| &it.1.files)
+            {
+                let path = format!("{subpath}/{path}").trim_matches('/').to_owned();
+                query.deliveries.entry(volume.clone()).or_default().insert(path, file.clone());
+            }
+        }
+    }
+    if !query.deliveries.is_empty() {
+        let reports = Survey::take(control, &query).await.reports.into_values();
+        warnings.extend(reports.flat_map(|report| report.would_skip).map(|(volume, files)| {
+            format!("{files} will be skipped, because the data in volume {volume} has changed: {EDIT_ADVICE}")
+        }));
+    }
+    warnings.sort();
+    warnings.dedup();
+    warnings
 }
 
 /// Warnings about delivered files that are still in a mounted volume, but no longer in the stack.
 fn leftover_files(state: &ClusterState, survey: &Survey, stack: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     for (node, report) in &survey.reports {
-        let host = state.node(*node).map_or("its node", |node| &node.description.hostname);
+        let host = state.node(*node).map_or("NODE", |node| &node.description.hostname);
         for FoundVolume { name, leftovers, .. } in &report.volumes {
             let mut mounts =
                 state.services_of(stack).flat_map(|service| data::mounts(&service.spec));
             if !leftovers.is_empty() && mounts.any(|mount| data::source_of(mount) == name) {
                 warnings.push(format!(
                     "volume {name} still has {leftovers} from an earlier revision: to delete a \
-                     file, run `docker run --rm -v {name}:/volume busybox rm /volume/FILE` on {host}"
+                     file, run `bramble volume files rm {host}/{name}:FILE`"
                 ));
             }
         }
@@ -149,6 +177,7 @@ fn decide(facts: &Facts, mut layout: Layout) -> Result<Layout, Refusal> {
         data::check_binds(state, spec, previous)
             .and_then(|()| data::check_external(state, survey, spec))
             .and_then(|()| data::check_options(state, survey, spec, previous))
+            .and_then(|()| spec.tls_hosts().map(drop).map_err(|error| error.to_string()))
             .and_then(|()| unapplied(state, spec).map_or(Ok(()), Err))
             .map_err(|reason| (spec.name.clone(), reason))?;
         warnings.extend(data::copy_warning(state, spec));

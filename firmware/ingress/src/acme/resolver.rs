@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::failure::{Failure, Kind};
+use super::failure::Failure;
 
 const PORT: u16 = 53;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -50,11 +50,14 @@ impl Resolver {
     pub(super) async fn aliases(&self, mut name: String) -> Result<Vec<String>, Failure> {
         let mut chain = Vec::new();
         while chain.len() < ALIASES_MAX {
-            let Some(mut targets) = self.look_up(&name, Rtype::CNAME).await else {
-                return Err(Failure::new(format!("cannot look up {name}"))
-                    .advise("check the domain's name servers, or configure other DNS resolvers")
-                    .of_kind(Kind::Transient));
-            };
+            // Some name servers, such as DuckDNS's, fail this query for a name without an alias.
+            let mut targets = self.look_up(&name, Rtype::CNAME).await.unwrap_or_else(|| {
+                tracing::warn!(
+                    name,
+                    "failed to look up a CNAME record; assuming that there is none"
+                );
+                Vec::new()
+            });
             chain.push(name);
             let Some(target) = targets.pop() else { return Ok(chain) };
             // The name becomes part of the provider's URLs.

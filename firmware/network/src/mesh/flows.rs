@@ -29,6 +29,21 @@ pub(super) async fn forget(
             }
         }
     }
+    // The proxy may still await a response from a lost node. Its next segment then reaches another
+    // task, which resets the connection.
+    let lost = &before.proxy_backends - &plan.proxy_backends;
+    if !lost.is_empty()
+        && let Some((proxy, _)) = plan.upstreams().into_values().next()
+    {
+        for flow in kernel.get_conntrack_matching(&ConntrackFilter::new().orig_src(proxy)).await? {
+            if lost.iter().any(|ip| ConntrackFilter::new().reply_src(*ip).matches(&flow))
+                && let Err(error) = kernel.del_conntrack_entry(&flow).await
+                && !error.is_not_found()
+            {
+                return Err(error);
+            }
+        }
+    }
     let led = ConntrackStatus::SEEN_REPLY | ConntrackStatus::SRC_NAT | ConntrackStatus::DST_NAT;
     // A connection that a container began before the first rules would never be masqueraded.
     if before.own.is_none() && !plan.containers.is_empty() {

@@ -53,6 +53,8 @@ pub(super) struct Plan {
     pub(super) gateways: BTreeSet<IpAddr>,
     /// The published ports of standalone containers.
     pub(super) ports: BTreeSet<BoardPort>,
+    /// See [`ingress::backends`].
+    pub(super) proxy_backends: BTreeSet<IpAddr>,
 }
 
 /// The configuration of the encrypted tunnel.
@@ -194,6 +196,7 @@ impl Plan {
             entrances: entrances(map, me, silent, usize::from(own.number), before),
             primaries: primaries(containers),
             gated: gated(containers),
+            proxy_backends: ingress::backends(map, me),
             containers: ips(false),
             kept_in: ips(true),
             homes: homes(map, me),
@@ -257,7 +260,7 @@ impl Plan {
         let mut peers = self.secure.iter().flat_map(|secure| secure.peers.values());
         self.routes.contains_key(&ip)
             || self.containers.contains(&ip)
-            || self.boards.values().chain(&self.own).any(|board| board.underlay == ip)
+            || self.boards.values().chain(&self.own).any(|it| it.underlay == ip || it.ip == ip)
             || peers.any(|peer| peer.ips.contains(&ip))
     }
 

@@ -38,7 +38,8 @@ pub(super) const LASTING_CHAIN: &str = "guard";
 /// The node's peer and remote API ports, which containers must not reach.
 const OWN_PORTS: [u16; 3] = [PORT, 2376, 7443];
 const DNS: u16 = 53;
-/// SCTP's IP protocol number.
+/// IP protocol numbers.
+const TCP: u8 = 6;
 const SCTP: u8 = 132;
 /// Hook priorities before and just after conntrack.
 const BEFORE_TRACKING: i32 = -300;
@@ -137,6 +138,7 @@ fn only_in<'a>(
 fn without_tasks(plan: &Plan) -> Plan {
     let mut plan = Plan { secure: None, ..plan.clone() };
     plan.routes.clear();
+    plan.proxy_backends.clear();
     plan.containers.clear();
     plan.kept_in.clear();
     plan.primaries.clear();
@@ -149,7 +151,15 @@ fn table(plan: &Plan, own: Board, known: Option<&Plan>) -> NftablesConfig {
         let table = sets(table, plan);
         let table = super::volume_tunnel::guard(guard(table, plan), LASTING_CHAIN);
         let table = remember_boards(table);
-        let table = balance(table, plan, known);
+        let mut table = balance(table, plan, known);
+        // A routed task on the host network may listen on the LAN address alone.
+        if let IpAddr::V4(lan) = own.underlay
+            && !lan.is_unspecified()
+        {
+            table = table.rule("incoming", |it| {
+                it.match_iif(TUNNEL).match_daddr_v4(own.ip, 32).match_l4proto(TCP).dnat(lan, None)
+            });
+        }
         let table = rewrite_sources(table, plan, own);
         let table = primaries::extend(forward(table, plan), own);
         if plan.has_ipv6() { ipv6::extend(table, own) } else { table }

@@ -84,12 +84,13 @@ impl Query {
             return None;
         }
         answer.header_mut().set_id(self.message.header().id());
+        let has_records = answer.header_counts().ancount() > 0;
         let mut bytes = answer.into_octets();
         if is_its {
             // Some resolvers change the case of the name.
             bytes[QUESTION..self.end].copy_from_slice(&self.message.as_slice()[QUESTION..self.end]);
         }
-        Some(Relayed { bytes, code: header.rcode() })
+        Some(Relayed { bytes, code: header.rcode(), has_records })
     }
 
     /// Builds a response with as many records as fit, setting the TC flag if any are omitted.
@@ -133,6 +134,7 @@ impl Query {
 pub(super) struct Relayed {
     pub(super) bytes: Vec<u8>,
     pub(super) code: Rcode,
+    pub(super) has_records: bool,
 }
 
 fn question_end(message: &Message<Vec<u8>>) -> usize {

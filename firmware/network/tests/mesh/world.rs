@@ -186,6 +186,7 @@ impl World {
                     silent,
                     keys,
                     are_rules_pending: links.expect_rules(),
+                    proxy_dir: None,
                 };
                 tokio::select! {
                     never = mesh::run(node(board), inputs) => match never {},

@@ -5,7 +5,9 @@ use bramble_cluster::{
 };
 use proptest::prelude::{prop, proptest};
 
-use super::{RouteState, mapped, next_command, problems, route_state, upstreams, urls};
+use super::{
+    RouteState, image_advance, mapped, next_command, problems, route_state, upstreams, urls,
+};
 use crate::world::{World, admission, id, spec};
 
 fn update_nodes(world: &mut World) {
@@ -108,6 +110,22 @@ fn the_proxy_yields_a_port_and_can_move_to_another() {
         assert_eq!(world.state.proxy_ports(), [Some(8080), Some(443)]);
         assert_eq!(urls(&world.state)[&photos], ["http://photos.local:8080"]);
         assert!(problems(&world.state).is_empty());
+    }
+}
+
+#[test]
+fn only_a_former_default_image_advances() {
+    let tested = IngressSettings::default().image;
+    for (image, expected) in [("caddy:2", tested.as_str()), ("caddy:2.8", "caddy:2.8")] {
+        let mut world = cluster();
+        let settings = IngressSettings { image: image.to_owned(), ..IngressSettings::default() };
+        world.apply(vec![Command::Ingress(IngressCommand::Configure(Box::new(settings)))]);
+        assert!(image_advance(&world.state).is_none(), "there is no proxy");
+        world.create(routed("photos"));
+        converge(&mut world);
+        world.apply(Vec::from_iter(image_advance(&world.state)));
+        assert_eq!(world.state.ingress_settings().image, expected);
+        assert!(image_advance(&world.state).is_none());
     }
 }
 

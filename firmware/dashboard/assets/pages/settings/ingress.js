@@ -12,7 +12,11 @@ import { State } from './state.js';
 
 /** @import {View} from '../../lib/types.js' */
 /** @import {EditorProps} from './editing.js' */
-/** @typedef {{Image: string, HttpPort: number, HttpsPort: number, TrustedSubnets: string[]}} ProxySettings */
+/**
+ * @typedef {{
+ *   Image: string, HttpPort: number, HttpsPort: number, TrustedSubnets: string[], TrustedProxies?: string[],
+ * }} ProxySettings
+ */
 
 const POLL_INTERVAL = 3000;
 const EXAMPLE = 'labels:\n  bramble.ingress: photos.local:2283';
@@ -27,7 +31,8 @@ const ROUTE_COLUMNS = [
     title: 'Service',
     sort: (route) => route.Service,
     cell: (route) => html`
-      <a href=${href('services', route.ServiceID)}>${route.Service}</a><span class="muted">:${route.Port}</span>`,
+      <a href=${href('services', route.ServiceID)}>${route.Service}</a><span class="muted">:${route.Port}</span>
+      ${route.UpstreamTls && html`<span class="muted"> (HTTPS)</span>`}`,
   },
   { title: 'Access', cell: (route) => html`<span class="nowrap">${route.Public ? 'Public' : 'LAN only'}</span>` },
   { title: 'State', cell: (route) => html`<${State} state=${route.State} message=${route.Message} />` },
@@ -36,6 +41,7 @@ const ROUTE_COLUMNS = [
     cell: ({ Certificate }) =>
       (Certificate ? html`<${State} state=${Certificate.State} />` : html`<span class="muted">None</span>`),
   },
+  { title: 'Proxy source', cell: (route) => html`<span class="mono nowrap">${route.ProxySource}</span>` },
 ];
 
 /** @type {() => View} */
@@ -66,7 +72,9 @@ function Routes({ routes }) {
       <p class="muted">A .local name needs no DNS set-up. A name in your own domain can also get a certificate.</p>
     <//>`;
   }
-  return html`<${Card} flush title="Routes" description="Each comes from the bramble.ingress label of a service.">
+  const description = 'Each comes from the bramble.ingress label of a service. '
+    + 'If an application asks for its trusted proxies, enter the proxy source.';
+  return html`<${Card} flush title="Routes" description=${description}>
     <${Table} label="Routes" rows=${routes} rowKey=${(route) => route.Host} columns=${ROUTE_COLUMNS} />
   <//>`;
 }
@@ -89,6 +97,7 @@ function ProxyCard({ Proxy: proxy, Settings: settings, Lan: lan, Routers: router
       lan.length > 0 && ['LAN', lan.join(', ')],
       routers.length > 0 && ['Except routers', routers.join(', ')],
       ['Trusted subnets', settings.TrustedSubnets.join(', ') || 'None'],
+      ['Trusted proxies', settings.TrustedProxies?.join(', ') || 'None'],
     ]} />
   <//>`;
 }
@@ -100,6 +109,7 @@ function ProxyDialog({ settings, onSaved, onClose }) {
     httpPort: String(settings.HttpPort),
     httpsPort: String(settings.HttpsPort),
     subnets: settings.TrustedSubnets.join(', '),
+    proxies: settings.TrustedProxies?.join(', ') ?? '',
   });
   /** @type {() => Promise<void>} */
   const save = async () => {
@@ -108,6 +118,8 @@ function ProxyDialog({ settings, onSaved, onClose }) {
       HttpPort: Number(values.httpPort),
       HttpsPort: Number(values.httpsPort),
       TrustedSubnets: splitList(values.subnets),
+      // A leader with an earlier release refuses this key.
+      TrustedProxies: values.proxies || settings.TrustedProxies ? splitList(values.proxies) : undefined,
     });
     toast('The proxy settings were saved.');
     await onSaved();
@@ -122,5 +134,7 @@ function ProxyDialog({ settings, onSaved, onClose }) {
     </div>
     <${TextField} label="Trusted subnets" placeholder="100.64.0.0/10" ...${bind('subnets')}
       hint="Networks such as a VPN that may also reach private routes and this dashboard. Separate with commas." />
+    <${TextField} label="Trusted proxies" ...${bind('proxies')}
+      hint="Addresses of tunnels such as cloudflared. Their visitors reach only public routes." />
   <//>`;
 }

@@ -125,3 +125,18 @@ async fn the_resolver_follows_aliases_and_finds_the_zones_servers() {
     assert_eq!(resolver.name_servers(NAME).await[0].to_string(), "127.0.0.9:53");
     assert!(resolver.name_servers("a.test").await.is_empty());
 }
+
+#[tokio::test]
+async fn a_failed_alias_lookup_continues_with_the_plain_name() {
+    const RESPONSE_WITH_SERVFAIL: [u8; 2] = [0x81, 0x82];
+    let server = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let resolver = Resolver::new(&[server.local_addr().unwrap()]).await;
+    let fail = async {
+        let mut message = [0; 512];
+        let (length, client) = server.recv_from(&mut message).await.unwrap();
+        message[2..4].copy_from_slice(&RESPONSE_WITH_SERVFAIL);
+        server.send_to(&message[..length], client).await.unwrap();
+    };
+    let (aliases, ()) = tokio::join!(resolver.aliases("a.test".into()), fail);
+    assert_eq!(aliases.unwrap(), ["a.test"]);
+}

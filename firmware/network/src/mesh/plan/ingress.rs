@@ -1,10 +1,28 @@
 //! The frontends that the ingress proxy needs besides its published ports.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
-use bramble_cluster::{MappedTask, NetworkMap, NodeId, PortConfig, ServiceId, Subnet};
+use bramble_cluster::{
+    MappedIngress, MappedTask, NetworkMap, NodeId, PortConfig, ServiceId, Subnet,
+};
 
-use super::{Entrance, Target};
+use super::{Entrance, Plan, Target};
+
+impl Plan {
+    /// Each upstream address, with the proxy's address and the backends for new connections.
+    pub(in crate::mesh) fn upstreams(&self) -> BTreeMap<IpAddr, (IpAddr, BTreeSet<Target>)> {
+        let upstreams = self.entrances.iter().filter_map(|(entrance, slots)| match entrance {
+            Entrance::Virtual(ip, proxy) if MappedIngress::upstream_range().contains(*ip) => {
+                Some((*ip, (proxy.first(), slots.targets.iter().copied().collect())))
+            }
+            _ => None,
+        });
+        upstreams.collect()
+    }
+}
 
 /// The ports that the proxy publishes.
 pub(in crate::mesh) fn proxy_ports(map: &NetworkMap) -> BTreeSet<u16> {
@@ -28,14 +46,25 @@ pub(super) fn upstream(
 ) -> Option<(Entrance, Vec<Target>)> {
     let address = *map.ingress.as_ref()?.upstreams.get(&service)?;
     let source = Subnet::new(mesh_address(map, proxy)?, 32);
-    let ips = tasks.iter().filter_map(|task| {
-        // A task on the host network has no address of its own.
-        mesh_address(map, task).or_else(|| {
-            map.boards.get(&task.node)?.addresses.iter().map(|it| it.ip()).find(IpAddr::is_ipv4)
-        })
-    });
+    let ips = tasks.iter().filter_map(|task| backend(map, proxy.node, task));
     let targets: BTreeSet<Target> = ips.map(|ip| Target { ip, port: 0 }).collect();
     Some((Entrance::Virtual(address, source), Vec::from_iter(targets)))
+}
+
+/// The addresses of all tasks that this node's proxy may have connections to.
+pub(super) fn backends(map: &NetworkMap, me: NodeId) -> BTreeSet<IpAddr> {
+    let tasks = local_proxy(map, me).into_iter().flat_map(|_| map.tasks.values());
+    tasks.filter_map(|task| backend(map, me, task)).collect()
+}
+
+/// A task on the host network has its node's addresses. That of another node is reached through the
+/// tunnel, because the LAN would require source NAT.
+fn backend(map: &NetworkMap, me: NodeId, task: &MappedTask) -> Option<IpAddr> {
+    mesh_address(map, task).or_else(|| {
+        let node = map.boards.get(&task.node)?;
+        let on_lan = node.addresses.iter().map(|it| it.ip()).find(IpAddr::is_ipv4);
+        on_lan.filter(|_| task.node == me).or(node.ip)
+    })
 }
 
 /// If `service` is the proxy and does not run here, forwards its ports at the floating IP to other

@@ -31,8 +31,9 @@ fn behind(plan: &Plan, entrance: Entrance) -> Vec<String> {
 fn only_the_local_proxy_reaches_upstreams_and_avoids_silent_nodes() {
     let upstream = Entrance::Virtual([240, 0, 0, 1].into(), Subnet::new([10, 0, 4, 1].into(), 32));
     let map = routed(&[1, 2]);
-    assert_eq!(behind(&plan(&map, &[]), upstream), ["10.0.5.2", "192.0.2.3"]);
-    assert_eq!(behind(&plan(&map, &[2]), upstream), ["192.0.2.3"]);
+    let host = map.boards[&node(3)].ip.unwrap().to_string();
+    assert_eq!(behind(&plan(&map, &[]), upstream), [host.as_str(), "10.0.5.2"]);
+    assert_eq!(behind(&plan(&map, &[2]), upstream), [host]);
     assert!(plan(&map, &[]).unrouted().contains(&MappedIngress::upstream_range()));
     let without_proxy = plan(&routed(&[2]), &[]);
     assert!(!without_proxy.entrances.keys().any(|it| matches!(it, Entrance::Virtual(..))));
