@@ -49,6 +49,7 @@ mod logs;
 mod metrics;
 mod networks;
 mod nodes;
+mod notifications;
 mod operations;
 mod os;
 mod overview;

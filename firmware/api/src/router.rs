@@ -14,8 +14,9 @@ use bramble_control::Control;
 use crate::{
     absent, access, acme, admission, backups, build, certificate, cluster_backup, containers,
     diagnostics, disks, documents, events, exec, images, ingress, live, logs, metrics, networks,
-    nodes, operations, os, overview, owner, prefix::API_VERSION, protection, registries, rehearsal,
-    routes::Routes, services, settings, stacks, swarm, system, tasks, trace, usage, volumes, why,
+    nodes, notifications, operations, os, overview, owner, prefix::API_VERSION, protection,
+    registries, rehearsal, routes::Routes, services, settings, stacks, swarm, system, tasks, trace,
+    usage, volumes, why,
 };
 
 /// Every resource that has routes.
@@ -37,6 +38,7 @@ const RESOURCES: &[fn() -> Routes] = &[
     metrics::routes,
     networks::routes,
     nodes::routes,
+    notifications::routes,
     os::routes,
     overview::routes,
     owner::routes,

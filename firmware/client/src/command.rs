@@ -13,20 +13,24 @@ mod ending;
 mod exec;
 #[cfg(target_os = "linux")]
 mod flash;
+mod help;
 mod human;
 mod image;
 mod ingress;
+mod local_ca;
 mod logs;
 mod network;
 #[cfg(not(target_os = "linux"))]
 mod no_cards;
 mod node;
+mod notify;
 mod node_logs;
 mod offsite;
 mod operation;
 mod os;
 mod output;
 mod printable;
+mod problems;
 mod protection;
 mod ps;
 mod question;
@@ -34,7 +38,9 @@ mod registry;
 mod rehearse;
 mod service;
 mod settings;
+mod spelling;
 mod stack;
+mod suggestion;
 mod system;
 mod task;
 mod text_file;
@@ -51,6 +57,7 @@ use bramble_api_types::stack::ObjectKind;
 use clap::{Args, Subcommand};
 
 pub use ending::exit_code;
+pub use help::parse;
 pub use image::load_quietly as load_image;
 #[cfg(target_os = "linux")]
 pub use image::whoami::write as write_whoami_image;
@@ -63,7 +70,7 @@ use self::output::{InspectFormat, ListFormat};
 use self::{card::Card, flash::Flash};
 use crate::{api::Client, context};
 
-/// Which board is talked to.
+/// The node to connect to.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Connection {
     /// Node to connect to: unix:///path, /path, HOST or tcp://HOST:2376
@@ -76,7 +83,7 @@ pub struct Connection {
         hide_env_values = true
     )]
     host: Option<String>,
-    /// Directory with client credentials for tcp://, from `cluster access add` (default ~/.docker)
+    /// Directory with client credentials for tcp://, from `cluster credential add` (default ~/.docker)
     #[arg(
         long,
         global = true,
@@ -120,7 +127,7 @@ pub enum Command {
     /// Manage services
     #[command(subcommand)]
     Service(service::Service),
-    /// Manage stacks deployed from Compose files
+    /// Deploy, update and restart applications from Compose files
     #[command(subcommand)]
     Stack(stack::Stack),
     /// List and inspect tasks
@@ -161,6 +168,9 @@ pub enum Command {
     /// Manage the cluster's time zone, MQTT broker and update check
     #[command(subcommand)]
     Settings(settings::Settings),
+    /// Send problems and update results to ntfy, a webhook or email
+    #[command(subcommand)]
+    Notify(notify::Notify),
     /// Manage the cluster
     #[command(subcommand, alias = "swarm")]
     Cluster(cluster::Cluster),
@@ -175,12 +185,15 @@ pub enum Command {
     Exec(exec::Exec),
     /// Show the logs of a service, task or stack
     Logs(logs::Logs),
-    /// Explain the state of a stack, service, task, node or replicated volume
+    /// Explain the state of a stack, service, task, node, volume or route
     Why(why::Why),
+    /// List what needs attention, with causes and remedies
+    Problems(output::InspectFormat),
     /// Simulate the loss of nodes without changing anything
     Rehearse(rehearse::Rehearse),
     /// Show this node's hardware, health warnings and boot times
-    Board(InspectFormat),
+    #[command(alias = "board")]
+    Hardware(InspectFormat),
     /// Check every node and write a redacted support bundle
     Doctor(doctor::Doctor),
     /// Edit the settings on an SD card, in a disk image or in a bramble.toml
@@ -209,7 +222,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
         .enable_all()
         .build()
         .context("cannot start the client's runtime")?;
-    runtime.block_on(async {
+    let result = runtime.block_on(async {
         match command {
             Command::Node(verb) => verb.run(&client).await,
             Command::Service(verb) => verb.run(&client).await,
@@ -225,6 +238,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Secret(verb) => verb.run(&client, ObjectKind::Secret).await,
             Command::Config(verb) => verb.run(&client, ObjectKind::Config).await,
             Command::Image(verb) => verb.run(&client).await,
+            Command::Notify(verb) => verb.run(&client).await,
             Command::Settings(verb) => verb.run(&client).await,
             Command::Registry(verb) => verb.run(&client).await,
             Command::Cluster(verb) => verb.run(&client).await,
@@ -233,16 +247,18 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Top(format) => top::run(&client, &format).await,
             Command::Exec(verb) => verb.run(&client).await,
             Command::Logs(verb) => verb.run(&client).await,
+            Command::Problems(format) => problems::show(&client, &format).await,
             Command::Why(verb) => verb.run(&client).await,
             Command::Rehearse(verb) => verb.run(&client).await,
-            Command::Board(format) => board::show(&client, &format).await,
+            Command::Hardware(format) => board::show(&client, &format).await,
             Command::Doctor(verb) => verb.run(&client).await,
             Command::Card(verb) => verb.run(),
             Command::Flash(verb) => verb.run(),
             Command::Info(format) => system::info(&client, &format).await,
             Command::Version(format) => system::version(&client, &format).await,
         }
-    })
+    });
+    result.map_err(|error| runtime.block_on(suggestion::add(&client, error)))
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod ingress;
 mod networks;
 mod node_names;
 mod nodes;
+mod notifications;
 mod offsite;
 mod operations;
 mod os_rollout;
@@ -164,6 +165,7 @@ impl ClusterState {
             }
             Command::DeployStack(deployment) => self.deploy_stack(deployment, stamp),
             Command::Protection(command) => self.apply_protection(command, stamp),
+            Command::Notification(command) => self.apply_notification(command),
             Command::Disk(command) => self.apply_disk(command, stamp),
             Command::SetUpdateSettings(name, settings) => self.set_update_settings(name, settings),
             Command::SetRegistryLogin { registry, credentials, replaces } => {

@@ -402,6 +402,8 @@ pub enum Command {
     AdmitNamedNode(Box<NodeAdmission>, String),
     /// Changes a node's host name, and records the former one.
     RenameNode(NodeId, String),
+    /// Changes notifications. See [`crate::Feature::Notifications`].
+    Notification(Box<crate::notifications::NotificationCommand>),
 }
 
 /// A node to admit.

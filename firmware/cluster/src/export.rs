@@ -44,6 +44,7 @@ impl ClusterState {
             protection,
             disks,
             registry_logins,
+            notifications,
             // Saved beside the content.
             version: _,
             images: _,
@@ -89,6 +90,7 @@ impl ClusterState {
             acme: acme.clone(),
             disks: crate::DiskSpecs::clone(disks),
             registry_logins: copies(registry_logins),
+            channels: notifications.iter().flat_map(|it| it.channels.clone()).collect(),
             // Chosen targets and imports concern the old nodes.
             protection: protection.as_ref().map(|own| {
                 let (default, stacks) = (own.default.clone(), own.stacks.clone());

@@ -41,6 +41,7 @@ pub mod format;
 pub mod format1;
 pub mod ingress;
 pub mod limits;
+pub mod notifications;
 pub mod operation;
 pub mod snapshot;
 pub mod validate;

@@ -44,6 +44,14 @@ pub const STACKS_BYTES: usize = 16 * 1_024 * 1_024;
 pub const LOGIN_BYTES: usize = 32 * 1_024;
 /// Stored registry logins.
 pub const REGISTRY_LOGINS: usize = 64;
+/// Notification channels.
+pub const CHANNELS: usize = 16;
+/// The size of one, with its template and certificates.
+pub const CHANNEL_BYTES: usize = 16_384;
+/// Undelivered notifications. A further one displaces the oldest.
+pub const QUEUED_NOTIFICATIONS: usize = 50;
+/// Announced problems. Further ones wait until one is resolved.
+pub const ANNOUNCED_PROBLEMS: usize = 128;
 /// Client credentials in a cluster. Every node stores all of them.
 pub const ACCESSES: usize = 256;
 /// Standalone containers on overlay networks.

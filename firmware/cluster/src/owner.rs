@@ -51,6 +51,7 @@ impl ClusterState {
             || !self.images.is_empty()
             || !self.disks.is_empty()
             || !self.registry_logins.is_empty()
+            || self.notifications.is_some()
             || !self.documents().is_empty()
             || !self.accesses().is_empty()
             || !self.volumes.all().is_empty()

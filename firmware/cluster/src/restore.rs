@@ -66,6 +66,8 @@ pub struct ClusterContent {
     pub(crate) disks: crate::DiskSpecs,
     /// The registry logins.
     pub(crate) registry_logins: Vec<RegistryLogin>,
+    /// The notification channels.
+    pub(crate) channels: BTreeMap<String, crate::notifications::Channel>,
 }
 
 /// A step of a restore. Variants are only ever appended.
@@ -125,6 +127,7 @@ impl ClusterContent {
             protection,
             disks,
             registry_logins,
+            channels,
         } = self;
         let empty = Self::default;
         let mut parts = vec![Self {
@@ -140,6 +143,7 @@ impl ClusterContent {
         parts.extend(
             registry_logins.into_iter().map(|it| Self { registry_logins: vec![it], ..empty() }),
         );
+        parts.extend(channels.into_iter().map(|it| Self { channels: [it].into(), ..empty() }));
         parts.extend(networks.into_iter().map(|it| Self { networks: vec![it], ..empty() }));
         parts.extend(documents.into_iter().map(|it| Self { documents: vec![it], ..empty() }));
         parts.extend(services.into_iter().map(|it| Self { services: vec![it], ..empty() }));

@@ -1,9 +1,10 @@
-//! Settings that are made once for all nodes: the time zone, MQTT and the check for OS updates.
+//! Settings that are made once for all nodes: the time zone, MQTT, OS updates and notifications.
 //!
 //! Only requests are validated. Stored keys that a release does not know are kept.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
+use bramble_units::{DurationSyntax, parse_duration};
 use jiff::tz::TimeZoneDatabase;
 use serde::{Deserialize, Serialize};
 
@@ -25,8 +26,16 @@ pub const MQTT_COMMANDS: &str = "mqtt.commands";
 pub const UPDATES_CHECK: &str = "updates.check";
 /// The URL of the update index, in place of the image's.
 pub const UPDATES_URL: &str = "updates.url";
+/// How long a problem must last to be announced.
+pub const NOTIFY_DELAY: &str = "notify.delay";
+/// How long an announced problem must be absent to be resolved.
+pub const NOTIFY_RESOLVE_DELAY: &str = "notify.resolve-delay";
+/// The time between dead-man pings.
+pub const NOTIFY_PING_INTERVAL: &str = "notify.ping-interval";
+/// The address of the dashboard in notifications.
+pub const NOTIFY_DASHBOARD_URL: &str = "notify.dashboard-url";
 /// The keys that users can set.
-pub const KEYS: [&str; 8] = [
+pub const KEYS: [&str; 12] = [
     TIME_ZONE,
     MQTT_URL,
     MQTT_BROKER,
@@ -35,6 +44,10 @@ pub const KEYS: [&str; 8] = [
     MQTT_COMMANDS,
     UPDATES_CHECK,
     UPDATES_URL,
+    NOTIFY_DELAY,
+    NOTIFY_RESOLVE_DELAY,
+    NOTIFY_PING_INTERVAL,
+    NOTIFY_DASHBOARD_URL,
 ];
 /// The engine label of a node whose `bramble.toml` overrides the MQTT settings.
 pub const MQTT_OVERRIDE_LABEL: &str = "board.mqtt-override";
@@ -70,6 +83,12 @@ impl Settings {
     /// Whether the leader checks for OS updates without being asked.
     pub fn checks_updates(&self) -> bool {
         self.get(UPDATES_CHECK) != Some("false")
+    }
+
+    /// The value or default of a setting that is a duration.
+    pub fn duration(&self, key: &str) -> Duration {
+        let value = self.get(key).and_then(parse_delay);
+        value.or_else(|| parse_delay(default_value(key))).unwrap_or_default()
     }
 
     /// These settings with some values replaced. An empty value restores the default.
@@ -132,6 +151,18 @@ impl ClusterState {
     }
 }
 
+/// The default of a setting; empty if it has no fixed one.
+pub fn default_value(key: &str) -> &'static str {
+    match key {
+        TIME_ZONE => "UTC",
+        MQTT_COMMANDS => "false",
+        UPDATES_CHECK => "true",
+        NOTIFY_DELAY => "2m",
+        NOTIFY_RESOLVE_DELAY | NOTIFY_PING_INTERVAL => "5m",
+        _ => "",
+    }
+}
+
 /// Splits `mqtt[s]://host[:port]` into the host, the port and whether to use TLS.
 pub fn parse_broker_url(url: &str) -> Option<(String, u16, bool)> {
     let (rest, default, is_tls) = match url.split_once("://")? {
@@ -149,6 +180,11 @@ pub fn is_index_url(url: &str) -> bool {
     rest.split_once('/').is_some_and(|(authority, _)| parse_authority(authority).is_some())
         && !url.ends_with('/')
         && url.chars().all(|it| it.is_ascii_graphic() && !"?#\"<>`".contains(it))
+}
+
+fn parse_delay(text: &str) -> Option<Duration> {
+    let range = Duration::from_secs(1)..=Duration::from_secs(86_400);
+    parse_duration(text, DurationSyntax::Go).filter(|delay| range.contains(delay))
 }
 
 fn parse_authority(text: &str) -> Option<(&str, Option<u16>)> {
@@ -182,6 +218,14 @@ fn normalize(key: &str, value: &str) -> Result<String, Rejection> {
         }
         UPDATES_URL if !is_index_url(value) => {
             expected("the HTTP or HTTPS URL of a file, without credentials or a query")
+        }
+        NOTIFY_DELAY | NOTIFY_RESOLVE_DELAY | NOTIFY_PING_INTERVAL
+            if parse_delay(value).is_none() =>
+        {
+            expected("a duration from 1s to 24h, such as 90s or 5m")
+        }
+        NOTIFY_DASHBOARD_URL if !is_index_url(&format!("{value}/index")) => {
+            expected("a URL without credentials or a query, such as https://bramble.lan:7443")
         }
         _ => Ok(value.to_owned()),
     }
@@ -247,6 +291,9 @@ mod tests {
             (MQTT_USERNAME, "hidden\nroot"),
             (MQTT_PASSWORD, "hidden"),
             (UPDATES_CHECK, "no"),
+            (NOTIFY_DELAY, "25h"),
+            (NOTIFY_PING_INTERVAL, "0s"),
+            (NOTIFY_DASHBOARD_URL, "javascript:hidden"),
             (UPDATES_URL, "https://me:hidden@nas/index"),
             (UPDATES_URL, "https://nas/index?token=hidden"),
         ] {

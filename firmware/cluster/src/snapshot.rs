@@ -66,6 +66,7 @@ struct Snapshot {
     disks: Arc<crate::DiskSpecs>,
     registry_logins: Vec<Arc<RegistryLogin>>,
     clock_steps: Arc<crate::ClockSteps>,
+    notifications: Option<Arc<crate::notifications::Notifications>>,
 }
 
 impl Vocabulary {
@@ -115,6 +116,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         disks,
         registry_logins,
         clock_steps,
+        notifications,
         index: _,
         last_origin: _,
     } = state;
@@ -147,6 +149,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         protection: protection.clone(),
         disks: Arc::clone(disks),
         clock_steps: Arc::clone(clock_steps),
+        notifications: notifications.clone(),
         registry_logins: registry_logins.values().cloned().collect(),
     }
 }
@@ -183,6 +186,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         disks,
         registry_logins,
         clock_steps,
+        notifications,
     } = format::decode_whole(bytes)?;
     let mut state = ClusterState {
         version,
@@ -204,6 +208,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         protection,
         disks,
         clock_steps,
+        notifications,
         registry_logins: registry_logins.into_iter().map(|it| (it.registry.clone(), it)).collect(),
         stacks: stacks.into_iter().map(|stack| (stack.name.clone(), stack)).collect(),
         // These are filled below, together with the index.

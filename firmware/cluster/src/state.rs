@@ -45,6 +45,7 @@ pub struct ClusterState {
     pub(crate) disks: Arc<crate::DiskSpecs>,
     pub(crate) registry_logins: Objects<String, registry_login::RegistryLogin>,
     pub(crate) clock_steps: Arc<crate::ClockSteps>,
+    pub(crate) notifications: Option<Arc<crate::notifications::Notifications>>,
     pub(crate) index: Index,
     /// That of the task that was created last: the next one may share it.
     pub(crate) last_origin: Option<Arc<Origin>>,
@@ -79,6 +80,7 @@ impl PartialEq for ClusterState {
             disks,
             registry_logins,
             clock_steps,
+            notifications,
             index: _,
             last_origin: _,
         } = self;
@@ -104,6 +106,7 @@ impl PartialEq for ClusterState {
             && *operations == other.operations
             && *protection == other.protection
             && *disks == other.disks
+            && *notifications == other.notifications
             && *clock_steps == other.clock_steps
             && *registry_logins == other.registry_logins
     }

@@ -69,6 +69,11 @@ impl Connector {
         Self { insecure: Some(hosts.into()), ..self }
     }
 
+    /// Whether a connection to a server can be opened. It sends no request.
+    pub async fn reaches(&self, server: Uri) -> bool {
+        self.clone().call(server).await.is_ok()
+    }
+
     async fn connect(self, server: Uri) -> Result<Stream, BoxError> {
         let origin = Origin::of(&server).ok_or("invalid URL")?;
         let is_insecure = self
@@ -100,7 +105,8 @@ impl Connector {
         Ok(Stream { io: Box::new(io), is_forwarded: false })
     }
 
-    fn tls(&self) -> Arc<ClientConfig> {
+    /// The TLS configuration, for protocols other than HTTP.
+    pub fn tls(&self) -> Arc<ClientConfig> {
         Arc::clone(self.tls.get_or_init(|| {
             let known = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter();
             let roots = known.chain(&*self.authorities).cloned().collect();

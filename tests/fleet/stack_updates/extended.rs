@@ -129,3 +129,17 @@ fn lose_in_each_phase(choose: impl Fn(&Journal) -> u8) {
     }
     assert!(running > 1, "no update succeeded");
 }
+
+#[test]
+fn each_update_sends_one_notification() {
+    let journal = Journal::deploy(Project::new(1));
+    let project = &journal.project;
+    let inbox = crate::notifications::Inbox::start(&project.lab);
+    inbox.subscribe(project, "2m");
+    journal.publish("crashes");
+    project.refused(UPDATE, RESTORED);
+    journal.publish("works");
+    project.run(UPDATE);
+    let titles = ["The update of journal failed", "Stack journal was updated"];
+    assert!(inbox.expect(&project.lab, &titles)[0]["message"].to_string().contains("3 times"));
+}

@@ -4,7 +4,7 @@ use anyhow::{Result, bail, ensure};
 use bramble_api_types::settings::{ListedSettings, SETTINGS_ROUTE};
 use bramble_cluster::{
     Labels,
-    settings::{KEYS, MQTT_COMMANDS, MQTT_PASSWORD, TIME_ZONE, UPDATES_CHECK},
+    settings::{KEYS, MQTT_PASSWORD, TIME_ZONE, default_value},
 };
 use clap::Subcommand;
 
@@ -103,10 +103,7 @@ fn resets(names: &[String]) -> Result<Labels> {
 fn value<'a>(listed: &'a ListedSettings, key: &str) -> &'a str {
     let default = match key {
         MQTT_PASSWORD if listed.has_mqtt_password => "(hidden)",
-        TIME_ZONE => "UTC",
-        MQTT_COMMANDS => "false",
-        UPDATES_CHECK => "true",
-        _ => "",
+        _ => default_value(key),
     };
     listed.values.get(key).map_or(default, String::as_str)
 }

@@ -144,6 +144,7 @@ impl ClusterState {
             protection,
             disks,
             registry_logins,
+            channels,
         } = part;
         if let Some(settings) = settings {
             let own = &self.cluster().ok_or_else(no_cluster)?.spec;
@@ -161,6 +162,7 @@ impl ClusterState {
         Arc::make_mut(&mut self.disks).extend(disks);
         // The password and credentials of the person who restores must keep working.
         self.owner_password = self.owner_password.take().or(password);
+        self.restore_channels(channels);
         for login in registry_logins {
             self.registry_logins.entry(login.registry.clone()).or_insert_with(|| Arc::new(login));
         }

@@ -1,17 +1,21 @@
-// Settings: the cluster, ingress, registries, MQTT, OS updates, and who has access.
+// Settings: the cluster, notifications, ingress, registries, MQTT, OS updates, and who has access.
 
 import { href } from '../lib/router.js';
 import { html, PageHeader, Tabs } from '../ui.js';
 import { Access } from './settings/access.js';
 import { General } from './settings/general.js';
 import { Ingress } from './settings/ingress.js';
+import { LocalHttps } from './settings/local-https.js';
 import { Mqtt } from './settings/mqtt.js';
+import { Notifications } from './settings/notifications.js';
 import { Registries } from './settings/registries.js';
 import { Updates } from './settings/updates.js';
 
 const SECTIONS = [
   { id: 'general', label: 'General', Content: General },
+  { id: 'notifications', label: 'Notifications', Content: Notifications },
   { id: 'ingress', label: 'Ingress', Content: Ingress },
+  { id: 'local-https', label: 'Local HTTPS', Content: LocalHttps },
   { id: 'registries', label: 'Registries', Content: Registries },
   { id: 'mqtt', label: 'MQTT', Content: Mqtt },
   { id: 'updates', label: 'Updates', Content: Updates },

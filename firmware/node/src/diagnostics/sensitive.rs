@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    AssignedTask, ClusterState, Labels, MountKind, NetworkMap, PROBLEMS_LABEL, ServiceSpec,
-    TaskSpec,
+    AssignedTask, ClusterState, DISKS_LABEL, Labels, MountKind, NetworkMap, PROBLEMS_LABEL,
+    REPLICATION_LABEL, ServiceSpec, TaskSpec,
+    ingress::PROXY_SERVICE,
     settings::{MQTT_OVERRIDE_LABEL, MQTT_PASSWORD, MQTT_USERNAME, Settings},
 };
 use bramble_config::Config;
 use bramble_containers::Volume;
 use bramble_engine::Container;
 use bramble_images::Credentials;
+use bramble_planner::problems::CONDITIONS_LABEL;
 
 use super::redactor::{Redactor, urls};
 
@@ -19,7 +21,11 @@ const VALUE_BYTES_MIN: usize = 4;
 /// The shortest word of a longer value that is taken for a credential.
 const WORD_BYTES_MIN: usize = 8;
 /// Labels that Bramble or Docker sets to text that the report shows anyway.
-const PUBLIC_LABELS: [&str; 6] = [
+const PUBLIC_LABELS: &[&str] = &[
+    CONDITIONS_LABEL,
+    DISKS_LABEL,
+    REPLICATION_LABEL,
+    "bramble.managed",
     MQTT_OVERRIDE_LABEL,
     PROBLEMS_LABEL,
     "board.model",
@@ -71,13 +77,19 @@ impl Sensitive {
             self.add_labels(&node.spec.labels);
             self.add_labels(&node.description.engine_labels);
         }
-        for service in state.services().values() {
+        // Bramble generates the proxy's spec. Its credentials are in a secret.
+        for service in state.services().values().filter(|it| it.id != PROXY_SERVICE) {
             self.add_service(&service.spec);
             service.previous_spec.iter().for_each(|spec| self.add_service(spec));
         }
         self.add_settings(state.settings());
+        if let Some(ca) = state.local_ca() {
+            self.add(&String::from_utf8_lossy(&ca.issuer.key));
+        }
+        self.add_all(state.notifications().channels.values().flat_map(|it| it.secrets()));
         state.registry_logins().values().for_each(|login| self.add_login(&login.credentials));
-        state.tasks().values().for_each(|task| self.add_task(&task.spec));
+        let tasks = state.tasks().values().filter(|task| task.service != PROXY_SERVICE);
+        tasks.for_each(|task| self.add_task(&task.spec));
         for document in state.documents().values() {
             self.add_labels(&document.spec.labels);
             self.add(&String::from_utf8_lossy(&document.spec.content));
@@ -93,7 +105,9 @@ impl Sensitive {
     }
 
     pub(super) fn add_assigned_task(&mut self, task: &AssignedTask) {
-        self.add_task(&task.spec);
+        if task.service != PROXY_SERVICE {
+            self.add_task(&task.spec);
+        }
         self.add_login(&task.registry_login);
     }
 

@@ -46,7 +46,7 @@ pub(super) fn start_controllers(
     }
     tasks.spawn(floating_ip::watch(agent.clone(), warnings.clone()).err_into());
     tasks.spawn(health::clock::watch(agent.clone(), peering.clone(), warnings.clone()).map(Ok));
-    tasks.spawn(health::publish(warnings.clone(), peering.clone()).err_into());
+    tasks.spawn(health::publish(warnings.clone(), peering.clone(), manager.clone()).err_into());
     let (data_dir, handles) =
         ([daemon.data_dir.clone(), daemon.layout().volumes()], (manager.clone(), peering.clone()));
     tasks.spawn(health::disk::watch(data_dir, handles, warnings.clone()).map(Ok));
@@ -59,7 +59,21 @@ pub(super) fn start_controllers(
     }
     tasks.spawn(health::ports::watch(agent.clone(), engine.clone(), warnings.clone()).err_into());
     tasks.spawn(bramble_node::usage::run(Arc::clone(control), agent.clone()).map(Ok));
+    start_reporting_controllers(daemon, agent, warnings, control, tasks);
+}
 
+/// Starts the controllers of other crates, which raise their warnings through a callback.
+fn start_reporting_controllers(
+    daemon: &Daemon,
+    agent: &bramble_node::CurrentAgent,
+    warnings: &health::HealthWarnings,
+    control: &Arc<Control>,
+    tasks: &mut Tasks,
+) {
+    let reporter = |source| {
+        let warnings = warnings.clone();
+        move |current| warnings.report(source, current)
+    };
     let warner = |source| {
         let warnings = warnings.clone();
         move |texts| warnings.set(source, texts)
@@ -77,22 +91,24 @@ pub(super) fn start_controllers(
     tasks.spawn(
         bramble_control::stacks::updates::unattended::run(
             Arc::clone(control),
-            warner("stack updates"),
+            reporter("stack updates"),
         )
         .err_into(),
     );
     tasks.spawn(backups::offsite::run(Arc::clone(control), warner("offsite")).err_into());
-    tasks.spawn(bramble_ingress::acme::run(Arc::clone(control), warner("certificates")).err_into());
+    tasks.spawn(
+        bramble_ingress::acme::run(Arc::clone(control), reporter("certificates")).err_into(),
+    );
     tasks.spawn(bramble_ingress::deployer::run(Arc::clone(control), warner("ingress")).err_into());
-    let (backups, warn) = (backups::local(control), warner("backups"));
+    let (backups, warn) = (backups::local(control), reporter("backups"));
     tasks.spawn(async move { Ok(backups.run(warn).await) });
-    let (context, current, warn) = (Arc::clone(control), agent.clone(), warner("replication"));
+    let (context, current, warn) = (Arc::clone(control), agent.clone(), reporter("replication"));
     tasks.spawn(async move {
         let maps = current.wait().await.storage_map();
         let node = volumes::transport::reconciler(&context);
         Ok(bramble_storage::mirror::run(node, context.mirrors.clone(), maps, warn).await)
     });
-    let (context, agent, warn) = (Arc::clone(control), agent.clone(), warner("volumes"));
+    let (context, agent, warn) = (Arc::clone(control), agent.clone(), reporter("volumes"));
     tasks.spawn(async move {
         let maps = agent.wait().await.storage_map();
         Ok(volumes::transport::reconciler(&context).run(maps, warn).await)
@@ -101,7 +117,7 @@ pub(super) fn start_controllers(
     tasks.spawn(async move { Ok(OsRollouts(&context.cluster).run(&context, warn).await?) });
 }
 
-/// Follows the cluster's time zone and checks for OS updates.
+/// Follows the cluster's time zone, checks for OS updates and sends notifications.
 pub(super) fn follow_settings(
     daemon: &Daemon,
     config: &Config,
@@ -119,6 +135,9 @@ pub(super) fn follow_settings(
     }
     let url = config.mqtt.as_ref().and_then(|mqtt| mqtt.updates.clone());
     tasks.spawn(bramble_control::os::updates::run(Arc::clone(control), url).err_into());
+    let warnings = warnings.clone();
+    let warn = move |texts| warnings.set("notifications", texts);
+    tasks.spawn(bramble_control::notifications::run(Arc::clone(control), warn).err_into());
 }
 
 /// Keeps the disks and shares mounted, also before the node has reached its cluster.
@@ -192,6 +211,9 @@ pub(super) fn start_certificate(
         &hostname,
     )?;
     certificate.export(&proxy_dir);
+    let ca_warnings = warnings.clone();
+    let warn = move |found| ca_warnings.set("local CA", found);
+    tasks.spawn(bramble_ingress::local_ca::run(Arc::clone(control), warn).err_into());
     tasks.spawn(certificate.clone().share(Arc::clone(control), proxy_dir).map(Ok));
     let (agent, warnings, fingerprint) =
         (agent.clone(), warnings.clone(), certificate.fingerprint());
