@@ -45,6 +45,7 @@ mod extended {
     use super::{Lab, browse, load_busybox};
     use crate::{
         ingress::fixture::{FLOATING, Home},
+        local_ca,
         offsite::site::Site,
     };
 
@@ -55,6 +56,32 @@ mod extended {
         let address = format!("10.67.0.{FLOATING}");
         browse(lab, "failover.py", &[("FLOATING_IP", &address), ("HOLDER", &holder)]);
         assert!(lab.docker(1, &["config", "ls"]).contains("after-failover"));
+    }
+
+    #[test]
+    fn a_browser_with_the_local_ca_trusts_local_names_and_no_others() {
+        let home = Home::new(1);
+        home.create("vault", "-l bramble.ingress=vault.local:8000");
+        home.await_page(1, "http://vault.local", "vault for");
+        let directory = local_ca::directory(&home);
+        let project = ("PROJECT", directory.to_str().unwrap());
+        browse(&home.project.lab, "local_ca.py", &[project, ("STEP", "set-up")]);
+        local_ca::await_trusted(&home, 1, "https://vault.local");
+        local_ca::extract_issuer(&home);
+        for name in ["other.local", "example.org"] {
+            local_ca::sign(&home, &format!("DNS:{name}"), &format!("{name}.pem"));
+        }
+        browse(&home.project.lab, "local_ca.py", &[project, ("STEP", "verify")]);
+    }
+
+    #[test]
+    fn a_notification_leads_to_the_repair_of_a_file_on_a_phone() {
+        browse(&load_busybox(Lab::up(2)), "repair.py", &[]);
+    }
+
+    #[test]
+    fn each_common_failure_is_one_readable_problem() {
+        browse(&load_busybox(Lab::up(3)), "failures.py", &[]);
     }
 
     #[test]

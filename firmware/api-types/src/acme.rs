@@ -86,6 +86,28 @@ pub struct CertificateRequest {
     pub name: String,
 }
 
+/// The local CA: `/bramble/ingress/ca`. All fields are empty if there is none.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct LocalCaStatus {
+    /// Whether `.local` routes and the dashboard use it.
+    pub enabled: bool,
+    /// The certificate that devices install, as PEM.
+    pub certificate: String,
+    /// That certificate's SHA-256, as browsers show it.
+    pub fingerprint: String,
+    /// The domain and the subnets for which it is valid.
+    pub permitted: Vec<String>,
+}
+
+/// A change of the local CA.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct LocalCaUpdate {
+    /// Whether to use it. Unless this is false, a missing CA is created.
+    pub enabled: Option<bool>,
+}
+
 impl fmt::Debug for AcmeUpdate {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("AcmeUpdate").finish_non_exhaustive()

@@ -1,4 +1,4 @@
-//! `/bramble/ingress/acme`: the certificates of ingress routes.
+//! `/bramble/ingress/acme` and `/bramble/ingress/ca`: the certificates of ingress routes.
 
 use std::sync::Arc;
 
@@ -7,8 +7,10 @@ use axum::{
     extract::State,
     routing::{get, post},
 };
-use bramble_api_types::acme::{AcmeStatus, AcmeUpdate, CertificateRequest};
-use bramble_control::{Control, acme};
+use bramble_api_types::acme::{
+    AcmeStatus, AcmeUpdate, CertificateRequest, LocalCaStatus, LocalCaUpdate,
+};
+use bramble_control::{Control, acme, local_ca};
 
 use crate::{
     body::JsonBody,
@@ -22,6 +24,29 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/ingress/acme", post(configure))
         .change("/bramble/ingress/acme/renew", post(renew))
         .change("/bramble/ingress/acme/remove", post(remove))
+        .read(local_ca::ROUTE, get(ca_status))
+        .change(local_ca::ROUTE, post(configure_ca))
+        .change("/bramble/ingress/ca/remove", post(remove_ca))
+}
+
+/// `GET /bramble/ingress/ca`
+async fn ca_status(State(control): State<Arc<Control>>) -> Json<LocalCaStatus> {
+    Json(local_ca::status(&control.cluster.state()))
+}
+
+/// `POST /bramble/ingress/ca`
+async fn configure_ca(
+    State(control): State<Arc<Control>>,
+    JsonBody(update): JsonBody<LocalCaUpdate>,
+) -> Result<Json<LocalCaStatus>, ApiError> {
+    local_ca::configure(&control.cluster, update).await?;
+    Ok(ca_status(State(control)).await)
+}
+
+/// `POST /bramble/ingress/ca/remove`
+async fn remove_ca(State(control): State<Arc<Control>>) -> Result<Json<LocalCaStatus>, ApiError> {
+    local_ca::remove(&control.cluster).await?;
+    Ok(ca_status(State(control)).await)
 }
 
 /// `GET /bramble/ingress/acme`

@@ -23,6 +23,23 @@ pub struct Acme {
     pub account: Option<AcmeAccount>,
     /// By certificate name: a host name or `*.domain`. An entry outlives its route.
     pub entries: BTreeMap<String, Arc<AcmeEntry>>,
+    /// The issuer for `.local` names, which no ACME server signs.
+    pub local_ca: Option<Arc<LocalCa>>,
+}
+
+/// The CA that the administrator installs on devices. It is unrelated to the one that nodes trust.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocalCa {
+    /// Counts the writes.
+    pub revision: u64,
+    /// Whether it issues certificates. A disabled CA has none.
+    pub is_enabled: bool,
+    /// The certificate that devices install, as PEM. Its key is not kept.
+    pub root: String,
+    /// The intermediate that signs.
+    pub issuer: Certificate,
+    /// By host name: the names and addresses that a certificate covers, and the certificate.
+    pub certificates: BTreeMap<String, (BTreeSet<String>, Certificate)>,
 }
 
 /// Where and how certificates are ordered.
@@ -193,6 +210,8 @@ pub enum AcmeChange {
     },
     /// Requests a certificate now.
     Renew(String),
+    /// Replaces or removes the local CA, if it still has this revision; 0 if there is none.
+    SetLocalCa(u64, Option<Arc<LocalCa>>),
 }
 
 impl Acme {
@@ -203,6 +222,16 @@ impl Acme {
         let entries = [self.entries.get(host), wildcard.and_then(|name| self.entries.get(&name))];
         let certificates = entries.into_iter().filter_map(|entry| entry?.certificate.as_ref());
         certificates.max_by_key(|it| (it.directory == self.settings.directory, it.not_after))
+    }
+}
+
+impl LocalCa {
+    /// The name of the dashboard's certificate. No route can have it.
+    pub const DASHBOARD: &str = "bramble.local";
+
+    /// The certificate of a route or the dashboard.
+    pub fn certificate(&self, name: &str) -> Option<&Certificate> {
+        self.certificates.get(name).map(|(_, certificate)| certificate)
     }
 }
 

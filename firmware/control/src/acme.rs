@@ -12,12 +12,16 @@ use bramble_api_types::{
 use bramble_cluster::{
     ClusterState, Command, Feature, Metric, Timestamp,
     acme::{Acme, AcmeChange, AcmeCommand, AcmeEntry},
+    ingress::Route,
     whole,
 };
-use bramble_planner::certificates::{self, Condition, WEEKLY_BUDGET};
+use bramble_planner::{
+    certificates::{self, Condition, WEEKLY_BUDGET},
+    problems::{About, Warning},
+};
 
 pub use self::settings::parse_certificates;
-use crate::{ControlError, cluster::Cluster};
+use crate::{ControlError, cluster::Cluster, local_ca};
 
 const PRIVATE_NAME: &str = "Let's Encrypt does not sign private names; use a domain that you own";
 const DISABLED: &str = "certificates are disabled; enable them in the dashboard's settings or \
@@ -35,20 +39,26 @@ pub fn list(state: &ClusterState) -> AcmeStatus {
     let names = certificates::names(acme, &state.certificate_hosts());
     AcmeStatus {
         settings: settings::describe(&acme.settings),
-        certificates: names.iter().map(|name| describe(acme, name, now)).collect(),
+        certificates: names
+            .iter()
+            .map(|name| describe(acme, name, now))
+            .chain(local_ca::list(state, now))
+            .collect(),
     }
 }
 
-/// The certificate of one route.
-pub fn status(state: &ClusterState, host: &str, now: Timestamp) -> RouteCertificate {
+/// The certificate of one route; `None` for a `.local` name without the local CA.
+pub fn status(state: &ClusterState, route: &Route, now: Timestamp) -> Option<RouteCertificate> {
     let unconfigured = Acme::default();
-    let CertificateStatus { state, expires, message, .. } =
-        describe(state.acme().unwrap_or(&unconfigured), host, now);
-    RouteCertificate { state, expires, message }
+    let CertificateStatus { state, expires, message, .. } = match route.is_local() {
+        true => local_ca::describe(state, &route.host, now)?,
+        false => describe(state.acme().unwrap_or(&unconfigured), &route.host, now),
+    };
+    Some(RouteCertificate { state, expires, message })
 }
 
 /// Failed orders and certificates near expiry, most urgent first.
-pub fn problems(state: &ClusterState, now: Timestamp) -> Vec<String> {
+pub fn problems(state: &ClusterState, now: Timestamp) -> Vec<Warning> {
     let Some(acme) = state.acme() else { return Vec::new() };
     let mut problems = Vec::new();
     for name in certificates::names(acme, &state.certificate_hosts()) {
@@ -62,10 +72,11 @@ pub fn problems(state: &ClusterState, now: Timestamp) -> Vec<String> {
         };
         // Health warnings are truncated, so the command comes first.
         let text = format!("certificate {name} {what} (see `bramble ingress cert ls`): {message}");
-        problems.push((rank, text));
+        let about = if rank == 0 { About::ExpiredCertificate } else { About::Certificate };
+        problems.push((rank, about(name).warning(text)));
     }
-    problems.sort();
-    problems.into_iter().map(|(_, text)| text).collect()
+    problems.sort_by_key(|(rank, _)| *rank);
+    problems.into_iter().map(|(_, warning)| warning).collect()
 }
 
 /// Changes the settings. Failed orders are retried at once.
@@ -79,10 +90,14 @@ pub async fn configure(cluster: &Cluster, update: AcmeUpdate) -> Result<(), Cont
 
 /// Orders a certificate now, unless that risks the CA's rate limits.
 pub async fn renew(cluster: &Cluster, host: &str) -> Result<(), ControlError> {
+    let host = host.trim_end_matches('.').to_lowercase();
+    if host.ends_with(".local") {
+        return local_ca::renew(cluster, &host).await;
+    }
     let (state, now) = (cluster.state(), wall_clock());
     let acme = state.acme().filter(|acme| acme.settings.is_enabled);
     let acme = acme.ok_or_else(|| ControlError::Conflict(DISABLED.to_owned()))?;
-    let (host, hosts) = (host.trim_end_matches('.').to_lowercase(), state.certificate_hosts());
+    let hosts = state.certificate_hosts();
     if !hosts.contains(&host) && !certificates::names(acme, &hosts).contains(&host) {
         return Err(ControlError::NotFound { kind: "certificate", name: host });
     }
@@ -109,6 +124,10 @@ pub async fn renew(cluster: &Cluster, host: &str) -> Result<(), ControlError> {
 pub async fn remove(cluster: &Cluster, host: &str) -> Result<(), ControlError> {
     let acme = cluster.state().acme().cloned().unwrap_or_default();
     let host = host.trim_end_matches('.').to_lowercase();
+    if acme.local_ca.as_ref().is_some_and(|ca| ca.certificate(&host).is_some()) {
+        let message = "the local CA would issue it again; run `bramble ingress ca disable`";
+        return Err(ControlError::Conflict(message.to_owned()));
+    }
     if acme.certificate_for(&host).is_none() {
         return Err(ControlError::NotFound { kind: "certificate", name: host });
     }
@@ -145,6 +164,9 @@ pub(crate) fn metrics(state: &ClusterState) -> Vec<Metric> {
         }
         let failure = certificates::failure(acme, &name, wall_clock());
         failures.add(&labels, f64::from(failure.map_or(0, |it| it.count.max(1))));
+    }
+    for (name, (_, certificate)) in acme.local_ca.iter().flat_map(|ca| &ca.certificates) {
+        expiry.add(&[("name", name.as_str())], whole(certificate.not_after.as_millis() / 1_000));
     }
     vec![expiry, failures]
 }

@@ -1,4 +1,4 @@
-//! The dashboard's self-signed certificate.
+//! The dashboard's certificate: the local CA's while that is enabled, and otherwise self-signed.
 
 mod sharing;
 
@@ -11,6 +11,7 @@ use std::{
     sync::Arc,
 };
 
+use bramble_control::local_ca::fingerprint;
 use bramble_peering::private_file;
 
 use jiff::{Timestamp, tz::TimeZone};
@@ -18,7 +19,6 @@ use rcgen::{
     CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, PKCS_ECDSA_P256_SHA256,
     date_time_ymd,
 };
-use ring::digest::{SHA256, digest};
 use rustls::{
     ServerConfig,
     crypto::ring::default_provider,
@@ -55,6 +55,9 @@ struct Stored {
     key: String,
     /// The digest of the CA of the cluster that shares it; `None` while only this node has the key.
     authority: Option<String>,
+    /// The chain and key from the local CA. The self-signed pair stays, for browsers that accepted it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    issued: Option<[String; 2]>,
 }
 
 impl Stored {
@@ -73,7 +76,12 @@ impl Stored {
         params.not_before = date_time_ymd(year.into(), 1, 1);
         params.not_after = date_time_ymd(i32::from(year) + 2, 3, 1);
         let certificate = params.self_signed(&key)?.pem();
-        Ok(Self { year, certificate, key: key.serialize_pem(), authority: None })
+        Ok(Self { year, certificate, key: key.serialize_pem(), authority: None, issued: None })
+    }
+
+    /// The chain and the key that clients get.
+    fn served(&self) -> [&String; 2] {
+        self.issued.as_ref().map_or([&self.certificate, &self.key], |pair| pair.each_ref())
     }
 
     /// It is never due within a year of being issued, so it outlasts a clock correction of that size.
@@ -98,12 +106,12 @@ struct Loaded {
 
 impl Loaded {
     fn new(stored: Stored) -> Result<Self, DashboardCertificateError> {
-        let certificate = CertificateDer::from_pem_slice(stored.certificate.as_bytes())?;
-        let digest = digest(&SHA256, &certificate);
-        let bytes: Vec<_> = digest.as_ref().iter().map(|byte| format!("{byte:02X}")).collect();
-        let key = PrivateKeyDer::from_pem_slice(stored.key.as_bytes())?;
-        let key = Arc::new(CertifiedKey::from_der(vec![certificate], key, &default_provider())?);
-        Ok(Self { stored, key, fingerprint: bytes.join(":") })
+        let [chain, key] = stored.served();
+        let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<_, _>>()?;
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes())?;
+        let key = Arc::new(CertifiedKey::from_der(chain, key, &default_provider())?);
+        let fingerprint = fingerprint(key.end_entity_cert()?);
+        Ok(Self { stored, key, fingerprint })
     }
 }
 
@@ -152,7 +160,9 @@ impl DashboardCertificate {
         let bytes = read.as_ref().ok().and_then(Option::as_deref).unwrap_or_default();
         let stored = serde_json::from_slice::<Stored>(bytes).ok();
         match stored.and_then(|stored| Loaded::new(stored).ok()) {
-            Some(loaded) if !loaded.stored.is_due(year) => return Self::new(path, loaded),
+            Some(loaded) if loaded.stored.issued.is_some() || !loaded.stored.is_due(year) => {
+                return Self::new(path, loaded);
+            }
             None if matches!(read, Ok(Some(_))) => {
                 let consequence = "the dashboard has a new certificate, which browsers must accept";
                 bramble_durable::corruption::report(path, consequence);
@@ -205,7 +215,8 @@ impl DashboardCertificate {
 
     fn write_files(&self, directory: &Path) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-        let Stored { certificate, key, .. } = self.stored();
+        let stored = self.stored();
+        let [certificate, key] = stored.served();
         for (name, pem) in [("certificate.pem", certificate), ("key.pem", key)] {
             bramble_durable::write_with_mode(&directory.join(name), pem.as_bytes(), 0o600)?;
         }

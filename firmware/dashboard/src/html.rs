@@ -65,10 +65,11 @@ pub(super) fn page(view: &View<'_>) -> String {
 <div class="welcome-help">
 <details>
 <summary>Why did the browser show a warning?</summary>
-<p>The cluster's certificate is self-signed. It must have this SHA-256 fingerprint:</p>
+<p>The cluster signs its own certificate. It must have this SHA-256 fingerprint:</p>
 <pre class="fingerprint">{fingerprint}</pre>
 <p>Compare the fingerprint in your browser's certificate viewer with the one on the node's console at boot, in its log or in MQTT.
 If they differ, the connection may be intercepted: do not enter your password.</p>
+<p>To end the warnings, sign in and open Settings &gt; Local HTTPS.</p>
 </details>
 {reset}{credentials}</div>
 </main>

@@ -32,7 +32,7 @@ use bramble_control::{
     Control, ControlError,
     admin::{self, Attempt},
     filters::Filters,
-    nodes,
+    local_ca, nodes,
     password::attempts::AttemptCounter,
     services,
 };
@@ -76,6 +76,7 @@ pub fn router(
 ) -> Router {
     let mut router = Router::new()
         .route("/", get(home))
+        .route("/bramble-ca.crt", get(ca_certificate))
         .route("/password", post(choose))
         .route("/access", post(download))
         .route("/look", post(look))
@@ -134,6 +135,21 @@ async fn protect(State(control): State<Arc<Control>>, request: Request, next: Ne
 /// `GET /`
 async fn home(State(dashboard): State<Dashboard>, headers: HeaderMap) -> Response {
     dashboard.show(&headers, None).await
+}
+
+/// `GET /bramble-ca.crt`: the local CA's public certificate, for devices that never sign in.
+async fn ca_certificate(State(dashboard): State<Dashboard>) -> Response {
+    match local_ca::fetch(&dashboard.control).await {
+        Ok(ca) if ca.certificate.is_empty() => {
+            let text = "There is no local CA. Create it in Settings > Local HTTPS.\n";
+            (StatusCode::NOT_FOUND, text).into_response()
+        }
+        // Not an attachment, which iOS would save instead of offering to install it.
+        Ok(ca) => {
+            ([(header::CONTENT_TYPE, "application/x-x509-ca-cert")], ca.certificate).into_response()
+        }
+        Err(error) => (error.status(), format!("{error}\n")).into_response(),
+    }
 }
 
 /// `POST /password`: the first visitor chooses the admin password.

@@ -152,7 +152,7 @@ async fn wait(client: &Client, host: &str, mut last: AcmeStatus) -> Result<()> {
     let wildcard = format!("*.{}", host.split_once('.').unwrap_or_default().1);
     let mut reached = Instant::now();
     loop {
-        ensure!(last.settings.enabled, "certificates were disabled");
+        ensure!(last.settings.enabled || host.ends_with(".local"), "certificates were disabled");
         let found = last.certificates.iter().find(|it| it.name == host || it.name == wildcard);
         let found = found.context("the route was removed")?;
         if !found.ordering {

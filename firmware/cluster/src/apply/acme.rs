@@ -5,7 +5,9 @@ use std::sync::Arc;
 use super::Stamp;
 use crate::{
     Applied, ClusterState, Outcome, Rejection,
-    acme::{Acme, AcmeChallenge, AcmeChange, AcmeCommand, AcmeEntry, AcmeSettings, Certificate},
+    acme::{
+        Acme, AcmeChallenge, AcmeChange, AcmeCommand, AcmeEntry, AcmeSettings, Certificate, LocalCa,
+    },
 };
 
 impl ClusterState {
@@ -14,9 +16,14 @@ impl ClusterState {
         self.acme.as_deref()
     }
 
+    /// The local CA, even if it is disabled.
+    pub fn local_ca(&self) -> Option<&LocalCa> {
+        self.acme()?.local_ca.as_deref()
+    }
+
     /// The certificate to serve for a host name.
     pub fn certificate_for(&self, host: &str) -> Option<&Certificate> {
-        self.acme()?.certificate_for(host)
+        self.acme()?.certificate_for(host).or_else(|| self.local_ca()?.certificate(host))
     }
 
     /// The host name, token and key authorization of each HTTP-01 challenge.
@@ -28,6 +35,17 @@ impl ClusterState {
             }
             AcmeChallenge::Dns { .. } => None,
         })
+    }
+
+    /// Installs a backup's certificates. A local CA that devices may trust yields only to another.
+    pub(super) fn restore_acme(&mut self, restored: Option<Arc<Acme>>) {
+        let Some(mut acme) = restored else { return };
+        if let Some(own) = self.local_ca() {
+            let ca = Arc::make_mut(&mut acme).local_ca.get_or_insert_with(|| own.clone().into());
+            // Nodes notice a change by the revision.
+            Arc::make_mut(ca).revision = own.revision.saturating_add(1);
+        }
+        self.acme = Some(acme);
     }
 
     pub(super) fn apply_acme(&mut self, command: &AcmeCommand, _: Stamp) -> Outcome {
@@ -60,6 +78,15 @@ impl Acme {
             AcmeChange::Forget { name, revision } => {
                 require_current(self.revision(name) == *revision)?;
                 self.entries.remove(name);
+            }
+            AcmeChange::SetLocalCa(revision, next) => {
+                let current = self.local_ca.as_ref();
+                require_current(current.map_or(0, |ca| ca.revision) == *revision)?;
+                // Revisions start again with each CA.
+                require_current(current.zip(next.as_ref()).is_none_or(|(a, b)| a.root == b.root))?;
+                let revision = revision.saturating_add(1);
+                self.local_ca =
+                    next.as_deref().map(|ca| Arc::new(LocalCa { revision, ..ca.clone() }));
             }
             AcmeChange::Renew(name) => {
                 let entry = Arc::make_mut(self.entries.entry(name.clone()).or_default());
@@ -106,5 +133,22 @@ fn require_current(is_current: bool) -> Result<(), Rejection> {
     match is_current {
         true => Ok(()),
         false => Err(Rejection::invalid("certificate update", "the state has changed; try again")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_replaces_the_local_ca_only_with_another() {
+        let mut state = ClusterState::default();
+        let steps = [(Some("own"), "own"), (None, "own"), (Some("saved"), "saved")];
+        for (revision, (root, expected)) in (0..).zip(steps) {
+            let ca = root.map(|root| LocalCa { root: root.to_owned(), ..LocalCa::default() });
+            state.restore_acme(Some(Acme { local_ca: ca.map(Arc::new), ..Acme::default() }.into()));
+            let ca = state.local_ca().unwrap();
+            assert_eq!((ca.root.as_str(), ca.revision), (expected, revision));
+        }
     }
 }

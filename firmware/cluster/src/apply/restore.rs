@@ -157,7 +157,7 @@ impl ClusterState {
             self.update_cluster(Version(0), &spec, stamp)?;
         }
         self.ingress_settings = ingress_settings.or_else(|| self.ingress_settings.take());
-        self.acme = acme.or_else(|| self.acme.take());
+        self.restore_acme(acme);
         self.protection = protection.or_else(|| self.protection.take());
         Arc::make_mut(&mut self.disks).extend(disks);
         // The password and credentials of the person who restores must keep working.

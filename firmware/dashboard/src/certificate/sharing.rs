@@ -3,11 +3,12 @@
 //! Each node keeps a copy in its own file, not in the Raft log: workers and locked managers need it
 //! too, and earlier releases can read that file. A leader without a valid copy asks the other nodes
 //! before it issues one. A copy is valid for one cluster CA, so rotating the CA replaces it.
+//! The local CA's certificate is in the log, and reaches each node's file in the same way.
 
 use std::{convert::Infallible, future::ready, path::PathBuf, sync::Arc, time::Duration};
 
 use axum::{Json, Router, routing::get};
-use bramble_cluster::{NodeId, chain};
+use bramble_cluster::{NodeId, acme::LocalCa, chain};
 use bramble_control::{Control, peer};
 use jiff::{Timestamp, tz::TimeZone};
 use ring::digest::{SHA256, digest};
@@ -75,11 +76,17 @@ impl DashboardCertificate {
     /// Keeps this certificate, and its copy in `proxy_dir`, equal to the cluster's.
     pub async fn share(self, control: Arc<Control>, proxy_dir: PathBuf) -> Infallible {
         let (mut previous, mut delay, mut due) = (None, POLL_INTERVAL, Instant::now());
-        let mut rotation = None;
+        let mut authorities = (None, None);
         loop {
-            // A worker learns of a rotation only from its map.
-            let (view, mapped) = (View::of(&control), control.node.network_map().authority);
-            if view != previous || mapped != rotation {
+            // A worker learns of a change to either CA only from its map.
+            let (view, mapped) = {
+                let map = control.node.network_map();
+                (
+                    View::of(&control),
+                    (map.authority, map.ingress.as_ref().and_then(|it| it.local_ca)),
+                )
+            };
+            if view != previous || mapped != authorities {
                 (delay, due) = (POLL_INTERVAL, Instant::now());
             }
             if let Some(view) = view.as_ref().filter(|_| Instant::now() >= due) {
@@ -92,7 +99,7 @@ impl DashboardCertificate {
                 }
                 (delay, due) = ((delay * 2).min(REFRESH_MAX), Instant::now() + delay);
             }
-            (previous, rotation) = (view, mapped);
+            (previous, authorities) = (view, mapped);
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -104,9 +111,22 @@ impl DashboardCertificate {
             let offered: Option<Stored> = peer::query_one(control, view.leader, PATH).await?;
             return offered.filter(|offered| view.accepts(offered) && *offered != own);
         }
+        let shared = match view.accepts(&own) {
+            true => own.clone(),
+            false => Self::adopt(control, view, own.clone()).await?,
+        };
+        let state = control.cluster.state();
+        let issued = state
+            .certificate_for(LocalCa::DASHBOARD)
+            .map(|it| [it.chain.clone(), String::from_utf8_lossy(&it.key).into_owned()]);
+        Some(Stored { issued, ..shared }).filter(|next| *next != own)
+    }
+
+    /// Finds or creates the cluster's self-signed certificate, on a leader that lacks it.
+    async fn adopt(control: &Control, view: &View, own: Stored) -> Option<Stored> {
         // The other nodes are known only from the network map.
         let map = control.node.network_map();
-        let node = map.boards.get(&view.leader).filter(|_| !view.accepts(&own))?;
+        let node = map.boards.get(&view.leader)?;
         let others = peer::query_all::<Option<Stored>>(control, PATH).await;
         view.choose(own, others.into_iter().filter_map(|it| it.1).collect(), &node.hostname)
     }

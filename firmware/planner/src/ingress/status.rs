@@ -93,7 +93,8 @@ pub fn problems(state: &ClusterState) -> Vec<String> {
         problems.extend(outdated_node(state));
         problems.extend(port_conflict(state, false));
     }
-    if routes.iter().any(|route| !route.is_local()) {
+    if routes.iter().any(|route| !route.is_local() || state.certificate_for(&route.host).is_some())
+    {
         problems.extend(port_conflict(state, true));
     }
     for service in state.routed_services() {
@@ -113,9 +114,10 @@ pub fn problems(state: &ClusterState) -> Vec<String> {
     problems
 }
 
-/// A route with a certificate does not fall back to HTTP, even if the HTTPS port is in use.
+/// Of the routes with a certificate, only `.local` ones fall back to HTTP if the HTTPS port is in use.
 fn is_secure(state: &ClusterState, route: &Route) -> bool {
     state.certificate_for(&route.host).is_some()
+        && !(route.is_local() && port_owner(state, state.ingress_settings().https_port).is_some())
 }
 
 fn obstacle(state: &ClusterState, route: &Route) -> Option<String> {

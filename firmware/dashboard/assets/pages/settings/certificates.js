@@ -33,7 +33,9 @@ export function Certificates({ certificates, onSaved }) {
   /** @type {(name: string) => Promise<boolean>} */
   const renew = (name) => confirm({
     title: `Order a certificate for ${name}?`,
-    message: 'Renewals and retries are automatic. Each extra order counts against the rate limits of the authority.',
+    message: name.endsWith('.local')
+      ? 'Renewals are automatic. The local CA issues the new certificate at once.'
+      : 'Renewals and retries are automatic. Each extra order counts against the rate limits of the authority.',
     action: 'Order now',
     danger: false,
     run: () => post('/bramble/ingress/acme/renew', { Name: name }).then(onSaved),
@@ -69,6 +71,7 @@ export function HttpsSettings({ settings, onSaved }) {
       ['Validation', PROVIDERS.find(({ value }) => value === DnsProvider)?.label ?? DnsProvider],
       Wildcards.length > 0 && ['Wildcards', Wildcards.join(', ')],
       ['Contact', Email || 'None'],
+      ['.local names', html`<a href="#/settings/local-https">Local HTTPS</a>`],
     ]} />
   <//>`;
 }

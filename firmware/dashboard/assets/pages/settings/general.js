@@ -23,7 +23,7 @@ export function General() {
     </div>`}<//>
     <${TimeZone} />
     <${Card} title="Dashboard certificate"
-      description="All nodes share one self-signed certificate, so a browser warns on its first visit.">
+      description="All nodes share one certificate. Browsers warn about it until you set up Local HTTPS.">
       <p>This is its SHA-256 fingerprint. Compare it before you accept a warning.</p>
       <${Resource} of=${own}>${({ fingerprint }) => html`<${Code} text=${fingerprint} />`}<//>
     <//>`;
