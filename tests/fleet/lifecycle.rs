@@ -36,7 +36,7 @@ const FAULT_PERCENT: u64 = 25;
 #[test]
 fn edits_never_run_two_servers() {
     play(
-        "deploy rename-without-prune slow-shutdown rename-database slow-shutdown edit \
+        "deploy restart rename-without-prune slow-shutdown rename-database slow-shutdown edit \
          failed-deploy edit rollback remove-stack deploy edit+kill-leader",
     );
 }

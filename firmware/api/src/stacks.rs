@@ -56,6 +56,7 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/stacks/{name}/restore", post(restore))
         .change("/bramble/stacks/{name}/stop", post(set_stopped::<true>))
         .change("/bramble/stacks/{name}/start", post(set_stopped::<false>))
+        .change("/bramble/stacks/{name}/restart", post(restart))
         .read("/bramble/stacks/{name}/layout", post(plan_layout))
         .read("/bramble/stacks/{name}/skipped-files", get(skipped_files))
         .change("/bramble/stacks/{name}/spec", get(spec))
@@ -180,6 +181,13 @@ async fn set_stopped<const IS_STOPPED: bool>(
     Ok(stored::set_stopped(&control, name, IS_STOPPED).await?)
 }
 
+async fn restart(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+) -> Result<(), ApiError> {
+    Ok(stored::restart(&control, &name).await?)
+}
+
 fn revision(parameters: &Parameters) -> Result<Option<u64>, ControlError> {
     let invalid = |_| ControlError::BadRequest("invalid revision: expected a number".to_owned());
     parameters.get("revision").map(|text| text.parse().map_err(invalid)).transpose()
@@ -218,8 +226,12 @@ async fn plan_layout(
     State(control): State<Arc<Control>>,
     Path(stack): Path<String>,
     headers: HeaderMap,
-    JsonBody(request): JsonBody<LayoutRequest>,
+    JsonBody(mut request): JsonBody<LayoutRequest>,
 ) -> Json<Layout> {
+    // The comparison with a volume's files would confirm a guess at their contents.
+    if headers.contains_key(bramble_control::peer::READ_ONLY) {
+        request.paths.values_mut().for_each(|path| path.files.clear());
+    }
     Json(layout::plan(&control, stack, request, credentials::of_request(&headers)).await)
 }
 

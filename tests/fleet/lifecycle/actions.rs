@@ -39,6 +39,7 @@ pub(super) const ACTIONS: &[Action] = &[
     interruptible("rollback", 5, deployments::rollback),
     interruptible("stop", 2, deployments::stop),
     interruptible("start", 12, deployments::start),
+    interruptible("restart", 2, deployments::restart),
     plain("remove-stack", 2, deployments::remove_stack),
     plain("prune", 4, maintenance::prune),
     plain("remove-volumes", 3, maintenance::remove_volumes),

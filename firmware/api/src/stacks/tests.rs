@@ -156,6 +156,7 @@ fn read_only_credentials_cannot_change_stacks() {
         ("/bramble/stacks/{name}/restore", Permission::Change),
         ("/bramble/stacks/{name}/stop", Permission::Change),
         ("/bramble/stacks/{name}/start", Permission::Change),
+        ("/bramble/stacks/{name}/restart", Permission::Change),
         ("/bramble/stacks/{name}/layout", Permission::Read),
         ("/bramble/stacks/{name}/skipped-files", Permission::Read),
         ("/bramble/stacks/{name}/spec", Permission::Change),

@@ -88,7 +88,12 @@ impl ClusterState {
         unlocked(Kind::Volume, name, self.operation_on_volume(name))
     }
 
-    fn check_service_unlocked(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Rejection> {
+    /// Fails while an operation locks a service or one of its volumes.
+    pub fn check_service_unlocked(
+        &self,
+        id: ServiceId,
+        spec: &ServiceSpec,
+    ) -> Result<(), Rejection> {
         let holder = self.locking_operations().find(|operation| operation.covers(spec));
         unlocked(Kind::Service, &spec.name, holder)?;
         let mounts = spec.task.container.mounts.iter().filter(|mount| !mount.is_read_only_bind());

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bramble_cluster::{Command, Digest, Service, ServiceMode, ServiceSpec};
+use bramble_planner::stack_restart::forced_update;
 
 use crate::{Control, ControlError};
 
@@ -23,8 +24,7 @@ pub async fn scale(
 
 /// Replaces all tasks in a rolling update.
 pub async fn restart(control: &Control, service: &Service) -> Result<(), ControlError> {
-    let next = service.spec.task.force_update.wrapping_add(1);
-    edit(control, service, |spec| Arc::make_mut(&mut spec.task).force_update = next).await
+    control.cluster.change(forced_update(service)).await.map(drop)
 }
 
 /// Pins the image to another digest and keeps its name.

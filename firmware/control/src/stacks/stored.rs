@@ -7,10 +7,11 @@ use bramble_api_types::{
     stack::{ListedStack, Outcome, Revision, StackSources, StackSpec},
 };
 use bramble_cluster::{
-    CONTENT_LABEL, ClusterState, Command, Feature, RevisionOutcome, StackRevision,
+    CONTENT_LABEL, ClusterState, Command, Feature, Rejection, RevisionOutcome, StackRevision,
+    operation::Operation,
 };
 use bramble_images::Credentials;
-use bramble_planner::revision::is_open;
+use bramble_planner::{revision::is_open, stack_restart};
 use futures_util::future::try_join_all;
 
 use crate::{Control, ControlError, images::resolve, leader, lookup, services::request};
@@ -105,6 +106,36 @@ pub async fn set_stopped(
 ) -> Result<(), ControlError> {
     control.cluster.state().require(Feature::Stacks)?;
     control.cluster.change(Command::SetStackStopped { name, is_stopped }).await.map(drop)
+}
+
+/// Replaces the tasks of a stack in dependency order, and starts it if it is stopped.
+pub async fn restart(control: &Control, name: &str) -> Result<(), ControlError> {
+    leader::require_quorum(control)?;
+    let state = control.cluster.state();
+    // The operation would take the restart for an edit, and give up its automatic rollback.
+    if state.operations().filter_map(Operation::active_rollback).any(|work| work.stack == name) {
+        return Err(ControlError::Conflict(format!(
+            "stack {name} is still being deployed or rolled back: wait for that operation, or cancel it"
+        )));
+    }
+    let commands = stack_restart::commands(&state, name)?;
+    if commands.is_empty() {
+        return Ok(());
+    }
+    let outcomes = (control.cluster.propose)(commands.clone()).await?;
+    for (command, outcome) in commands.into_iter().zip(outcomes) {
+        // The leader also changes a service, to record the progress of a rollout.
+        if let (Command::UpdateService { id, .. }, Err(Rejection::Stale { .. })) =
+            (command, &outcome)
+            && let Some(retry) =
+                control.cluster.state().service(id).map(stack_restart::forced_update)
+        {
+            control.cluster.change(retry).await?;
+        } else {
+            outcome?;
+        }
+    }
+    Ok(())
 }
 
 fn revisions<'a>(state: &'a ClusterState, name: &str) -> Result<&'a [StackRevision], ControlError> {

@@ -105,6 +105,11 @@ pub(super) fn start(world: &mut World) -> Option<Effect> {
     Some(world.perform("bramble stack start shop").leaves(Stack::Running(revision)))
 }
 
+pub(super) fn restart(world: &mut World) -> Option<Effect> {
+    let revision = world.stack.revision()?;
+    Some(world.perform("bramble stack restart shop").leaves(Stack::Running(revision)))
+}
+
 pub(super) fn remove_stack(world: &mut World) -> Option<Effect> {
     world.stack.revision()?;
     world.previous = None;

@@ -1,8 +1,8 @@
-//! `bramble stack ls`, `history`, `rollback`, `stop` and `start`.
+//! `bramble stack ls`, `history`, `rollback`, `stop`, `start` and `restart`.
 
 use std::{collections::BTreeSet, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use bramble_api_types::{
     node::Node,
     service::STACK_LABEL,
@@ -22,6 +22,7 @@ use crate::{
         output::{ListFormat, Table, print, warn},
         ps,
         service::WaitOptions,
+        suggestion,
     },
 };
 
@@ -54,6 +55,14 @@ pub enum Stored {
     },
     /// Stop all tasks of a stack, and keep its services, ports and data
     Stop {
+        /// Stack name
+        #[arg(value_name = "STACK")]
+        name: String,
+        #[command(flatten)]
+        wait: WaitOptions,
+    },
+    /// Restart the services of a stack in dependency order, with the same images and settings
+    Restart {
         /// Stack name
         #[arg(value_name = "STACK")]
         name: String,
@@ -95,6 +104,12 @@ impl Stored {
                 }
                 print(&format!("{name}\n"))
             }
+            Self::Restart { name, wait } => {
+                let response = client.trigger(&path(&name, "restart"), &Query::new()).await;
+                response.map_err(updates::explain_missing_route)?;
+                print(&format!("{name}\n"))?;
+                converge(client, name, wait).await
+            }
             Self::Start { name, wait } => {
                 client.trigger(&path(&name, "start"), &Query::new()).await?;
                 print(&format!("{name}\n"))?;
@@ -120,6 +135,14 @@ pub(super) async fn list(client: &Client, format: &ListFormat) -> Result<()> {
         ]);
     }
     table.print(format)
+}
+
+/// Listing an unknown stack is not an error, because scripts wait for a removed one to be empty.
+pub(super) async fn warn_if_missing(client: &Client, name: &str) {
+    let stacks = client.get::<Vec<ListedStack>>("/bramble/stacks", &Query::new()).await;
+    if stacks.is_ok_and(|all| all.iter().all(|stack| stack.name != name)) {
+        warn(&[suggestion::add(client, anyhow!("no such stack: {name}")).await.to_string()]);
+    }
 }
 
 async fn history(client: &Client, name: &str, format: &ListFormat) -> Result<()> {
