@@ -27,4 +27,4 @@ mod docker_login;
 pub use api::{Client, Query};
 #[cfg(target_os = "linux")]
 pub use command::write_whoami_image;
-pub use command::{Command, Connection, exit_code, load_image, print, run};
+pub use command::{Command, Connection, exit_code, load_image, parse, print, run};

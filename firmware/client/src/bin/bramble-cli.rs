@@ -25,6 +25,6 @@ pub(crate) fn main() -> ExitCode {
 }
 
 fn run() -> ExitCode {
-    let CommandLine { connection, command } = CommandLine::parse();
+    let CommandLine { connection, command } = bramble_client::parse();
     bramble_client::exit_code(bramble_client::run(command, &connection))
 }

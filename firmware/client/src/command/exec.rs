@@ -14,6 +14,7 @@ use bramble_api_types::{
     exec::{Create, Created, Start, Status},
     service::Service,
 };
+use bramble_cluster::CONTAINER_NAME_LABEL;
 use clap::Args;
 use ratatui_crossterm::crossterm::terminal;
 
@@ -97,7 +98,8 @@ impl Exec {
             Ok(it) if [it.spec.name.as_str(), it.id.as_str(), short_id(&it.id)].contains(&name) => {
                 first_running_task(client, it).await?
             }
-            _ => name.to_owned(),
+            Err(error) if !is_not_found(error) => name.to_owned(),
+            _ => resolve_container_name(client, name).await?,
         };
         let path = format!("/containers/{}/exec", escape(&container));
         match client.post(&path, &query, &request).await {
@@ -108,6 +110,23 @@ impl Exec {
             created => created,
         }
     }
+}
+
+/// The task of the service with this `container_name`, unless the node has such a container.
+async fn resolve_container_name(client: &Client, name: &str) -> Result<String> {
+    let filter = Query::new().with_filters(&[format!("label={CONTAINER_NAME_LABEL}={name}")])?;
+    let services: Vec<Service> = client.get("/services", &filter).await.unwrap_or_default();
+    let [service, others @ ..] = services.as_slice() else { return Ok(name.to_owned()) };
+    // A short name such as `db` can also be the prefix of an unrelated container's ID.
+    let path = format!("/containers/{}/json", escape(name));
+    let container: serde_json::Value = client.get(&path, &Query::new()).await.unwrap_or_default();
+    if container["Name"] == format!("/{name}") {
+        return Ok(name.to_owned());
+    }
+    if let Some(other) = others.first() {
+        bail!("{name} is ambiguous: use {} or {}", service.spec.name, other.spec.name);
+    }
+    first_running_task(client, service).await
 }
 
 async fn first_running_task(client: &Client, service: &Service) -> Result<String> {

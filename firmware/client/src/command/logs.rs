@@ -12,6 +12,7 @@ use bramble_api_types::{
     frames::Channel,
     service::{STACK_LABEL, Service},
 };
+use bramble_cluster::CONTAINER_NAME_LABEL;
 use clap::Args;
 use hyper::{Response, body::Incoming};
 
@@ -26,7 +27,7 @@ use crate::api::{Client, Query, escape, is_not_found};
 /// Show the logs of a service, task or stack.
 #[derive(Debug, Args)]
 pub struct Logs {
-    /// Service, task or stack, such as web, web.2 or shop
+    /// Service, task, stack or `container_name`, such as web, web.2 or shop
     #[arg(value_name = "SERVICE|TASK|STACK")]
     name: String,
     #[command(flatten)]
@@ -106,7 +107,7 @@ impl Logs {
         }
     }
 
-    pub(super) async fn run(self, client: &Client) -> Result<()> {
+    pub(super) async fn run(mut self, client: &Client) -> Result<()> {
         // The list needs a quorum, which the log of one service or task does not.
         let services: Vec<Service> =
             client.get("/services", &Query::new()).await.unwrap_or_default();
@@ -115,6 +116,10 @@ impl Logs {
             services.iter().any(|it| it.spec.labels.get(STACK_LABEL) == Some(&self.name));
         if is_stack && !is_service {
             return StackLogs { stack: self.name, options: self.options }.run(client).await;
+        }
+        let is_named = |it: &Service| it.spec.labels.get(CONTAINER_NAME_LABEL) == Some(&self.name);
+        if !is_service && let Some(service) = services.into_iter().find(is_named) {
+            self.name = service.id;
         }
         let query = self.options.query(self.options.selection.timestamps)?;
         let response = self.open(client, &query).await?;

@@ -187,9 +187,11 @@ impl Stack {
             Self::TestFailover(stack) => stack.test_failover(client).await,
             Self::Stored(command) => command.run(client).await,
             Self::Ps { name, format } => {
+                stored::warn_if_missing(client, &name).await;
                 ps::list(client, vec![format!("label={STACK_LABEL}={name}")], &format).await
             }
             Self::Services { name, format } => {
+                stored::warn_if_missing(client, &name).await;
                 service::list(client, &[format!("label={STACK_LABEL}={name}")], &format).await
             }
             Self::Rm { names } => {

@@ -9,14 +9,15 @@ use super::{
     human::ago,
     node::resolve,
     output::{InspectFormat, print},
+    problems,
 };
 use crate::api::{Client, Query};
 
 /// Say why a service, a task or a board is as it is: why it runs there, waits or has failed.
 #[derive(Debug, Args)]
 pub struct Why {
-    /// Stack, service, task, node or replicated volume, such as shop, web, web.2, pi-1 or self. Omit it to list all problems
-    #[arg(value_name = "STACK|SERVICE|TASK|NODE|VOLUME")]
+    /// Stack, service, task, node, volume or route, such as shop, web.2, pi-1, self or shop.local. Omit it to list all problems
+    #[arg(value_name = "NAME")]
     name: Option<String>,
     #[command(flatten)]
     format: InspectFormat,
@@ -36,6 +37,10 @@ impl Why {
 /// The answer, what it follows from, and what the leader decided.
 fn describe(why: &Told, now: Timestamp) -> String {
     let mut text = format!("{}\n", why.answer);
+    let problems = problems::describe(&why.problems, now);
+    if why.kind == "cluster" && !problems.is_empty() {
+        return text + &problems;
+    }
     let width = why.facts.iter().map(|fact| fact.about.chars().count()).max().unwrap_or(0);
     for fact in &why.facts {
         text.push_str(&format!("  {:<width$}  {}\n", fact.about, fact.text));
@@ -46,7 +51,7 @@ fn describe(why: &Told, now: Timestamp) -> String {
     for decision in &why.decisions {
         text.push_str(&format!("  {}: {}\n", ago(&decision.at, now), decision.text));
     }
-    text
+    text + &problems
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ fn main() -> ExitCode {
     }
     bramble::play_part().unwrap_or_else(|| {
         bramble_client::exit_code(
-            Server::try_parse().map_or_else(|_| run(CommandLine::parse()), Server::run),
+            Server::try_parse().map_or_else(|_| run(bramble_client::parse()), Server::run),
         )
     })
 }

@@ -43,7 +43,15 @@ impl Sources {
         resolve_image: Option<ResolveImage>,
         disk: &Disk,
     ) -> Result<Stack> {
-        let mut stack = load_stack(&self.request(name.unwrap_or_default(), disk)?, disk)?;
+        let name = name.unwrap_or_default();
+        let is_file = [".yml", ".yaml"].iter().any(|it| name.to_lowercase().ends_with(it));
+        let is_path = name.contains(['/', '\\']) || matches!(name, "." | "..");
+        // Otherwise the default Compose file would be deployed under a name made from the path.
+        ensure!(
+            !(is_file || (is_path && self.files.is_empty())),
+            "invalid stack name `{name}`: to select a Compose file or directory, use `-c {name}`"
+        );
+        let mut stack = load_stack(&self.request(name, disk)?, disk)?;
         stack.resolve_image = resolve_image;
         warn(&std::mem::take(&mut stack.warnings));
         Ok(stack)

@@ -1,0 +1,58 @@
+//! The headings of long command lists. Everyday tasks come first.
+
+/// A heading and its commands. A program omits the commands that it does not have.
+pub(super) type Group = (&'static str, &'static [&'static str]);
+
+/// The groups of the command with this path, if its list is long.
+pub(super) fn of(path: &str) -> &'static [Group] {
+    match path {
+        "bramble" => ROOT,
+        "bramble stack" => STACK,
+        "bramble volume" => VOLUME,
+        "bramble node" => NODE,
+        "bramble cluster" => CLUSTER,
+        _ => &[],
+    }
+}
+
+const ROOT: &[Group] = &[
+    ("Everyday commands", &["stack", "ps", "logs", "exec", "top", "problems", "why"]),
+    (
+        "Applications",
+        &["service", "task", "ingress", "network", "secret", "config", "image", "registry"],
+    ),
+    ("Storage and backups", &["volume", "disk", "protection", "offsite", "operation"]),
+    ("Administration", &["node", "cluster", "settings", "notify", "os"]),
+    ("Diagnostics", &["doctor", "hardware", "rehearse", "info", "version"]),
+    ("Installation", &["flash", "card", "daemon", "witness"]),
+    ("Testing", &["demo", "lab", "whoami"]),
+];
+
+const STACK: &[Group] = &[
+    ("Everyday commands", &["deploy", "ls", "ps", "logs", "restart", "stop", "start", "rm"]),
+    ("Updates", &["updates", "update", "auto-update", "history", "rollback", "checkpoint"]),
+    (
+        "Backups and failover",
+        &["protect", "backup", "backups", "restore", "test-failover", "unprotect"],
+    ),
+    ("Configuration", &["diff", "config", "services", "export"]),
+];
+
+const VOLUME: &[Group] = &[
+    ("Everyday commands", &["ls", "files", "cp", "inspect", "create", "rm"]),
+    ("Backups", &["backup", "backups", "restore", "accept-target"]),
+    ("Migration and recovery", &["move", "clone", "use", "discard"]),
+    ("Replication", &["replicate", "verify", "repair", "promote"]),
+];
+
+const NODE: &[Group] = &[
+    ("Everyday commands", &["ls", "ps", "logs", "inspect", "reboot", "power-off"]),
+    ("Membership", &["approve", "blink", "reject", "reset", "rm"]),
+    ("Configuration", &["update", "rename", "promote", "demote"]),
+];
+
+const CLUSTER: &[Group] = &[
+    ("Status and settings", &["info", "inspect", "watch", "update"]),
+    ("Credentials and membership", &["credential", "key", "join-token", "leave"]),
+    ("Backups", &["recovery-key", "backup", "restore"]),
+];
