@@ -49,7 +49,7 @@ pub(crate) enum Address {
 
 impl Address {
     /// Parses `-H` or `DOCKER_HOST`: `unix:///path`, `/path` or `[tcp://]host[:port]`. Defaults to
-    /// the local socket. `certificates` is the directory written by `bramble cluster access add`.
+    /// the local socket. `certificates` is the directory written by `bramble cluster credential add`.
     pub(crate) fn parse(host: Option<&str>, certificates: Option<&Path>) -> Result<Self> {
         let host = host.filter(|host| !host.is_empty()).unwrap_or(DEFAULT_SOCKET);
         let bare = (!host.contains('/')).then_some(host);
@@ -98,7 +98,7 @@ impl Address {
     #[cfg(unix)]
     fn socket_error(&self, error: &io::Error) -> anyhow::Error {
         let advice = if error.kind() == io::ErrorKind::PermissionDenied {
-            "use sudo, or connect with --host and a credential from `bramble cluster access add`"
+            "use sudo, or connect with --host and a credential from `bramble cluster credential add`"
         } else {
             "is `bramble daemon` running?"
         };
@@ -131,7 +131,7 @@ fn read_certificates(folder: &Path) -> Result<ClientConfig> {
     let advice = |name: &str| {
         let path = folder.join(name);
         format!(
-            "cannot load {}: create credentials with `bramble cluster access add` and pass their \
+            "cannot load {}: create credentials with `bramble cluster credential add` and pass their \
              directory with --cert-path",
             path.display()
         )

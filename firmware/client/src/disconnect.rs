@@ -5,7 +5,7 @@ use std::io;
 use anyhow::{Error, anyhow};
 use rustls::AlertDescription;
 
-const REISSUE: &str = "issue a new one with `bramble cluster access add`";
+const REISSUE: &str = "issue a new one with `bramble cluster credential add`";
 
 /// Replaces a recognized failure of a connection to a node with its cause and the next step.
 pub(crate) fn explain(error: impl Into<Error>) -> Error {

@@ -99,7 +99,7 @@ pub enum ControlError {
     /// Read-only credentials attempted a change.
     #[error(
         "permission denied: this client credential is read-only; issue another with `bramble \
-         cluster access add` without --read-only"
+         cluster credential add` without --read-only"
     )]
     ReadOnly,
     /// A forwarded request reached a node that is not the leader. The sender retries.

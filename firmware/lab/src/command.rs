@@ -34,14 +34,14 @@ enum Verb {
     /// Start a cluster of virtual nodes and wait until all are Ready
     Up {
         /// Number of nodes
-        #[arg(long = "boards", value_name = "BOARDS", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
+        #[arg(long, alias = "boards", value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
         nodes: u8,
         /// Disable external networking; reach nodes only through their sockets and `lab exec`
         #[arg(long)]
         isolated: bool,
         /// Start standalone nodes, for use with `docker swarm init` and `docker swarm join`
-        #[arg(long)]
-        by_hand: bool,
+        #[arg(long, alias = "by-hand")]
+        standalone: bool,
         /// Do not print the dashboard address
         #[arg(long)]
         no_dashboard: bool,
@@ -57,43 +57,36 @@ enum Verb {
     /// Print the shell command that points `docker` at a node
     Env {
         /// Node number
-        #[arg(value_name = "BOARD")]
         node: u8,
     },
     /// Disconnect a node from the network
     Cut {
         /// Node number
-        #[arg(value_name = "BOARD")]
         node: u8,
     },
     /// Reconnect a node to the network
     Heal {
         /// Node number
-        #[arg(value_name = "BOARD")]
         node: u8,
     },
     /// Simulate a power cut: kill all of a node's processes and keep its data
     Kill {
         /// Node number
-        #[arg(value_name = "BOARD")]
         node: u8,
     },
     /// Power a node back on
     Start {
         /// Node number
-        #[arg(value_name = "BOARD")]
         node: u8,
     },
     /// Kill a node's daemon and leave its containers running
     Crash {
         /// Node number
-        #[arg(value_name = "BOARD")]
         node: u8,
     },
     /// Run a command on a node's network (`bramble lab exec 1 -- curl http://10.67.0.2:8000`)
     Exec {
         /// Node number
-        #[arg(value_name = "BOARD")]
         node: u8,
         /// Command and arguments
         #[arg(required = true, last = true)]
@@ -103,14 +96,12 @@ enum Verb {
     #[command(hide = true)]
     Boot {
         /// Node number
-        #[arg(value_name = "BOARD")]
         node: u8,
     },
     /// Enter a node's namespaces and start its PID 1
     #[command(hide = true)]
     PowerOn {
         /// Node number
-        #[arg(value_name = "BOARD")]
         node: u8,
     },
 }
@@ -139,10 +130,10 @@ impl Lab {
 
 async fn dispatch(verb: Verb, directory: &LabDirectory) -> Result<()> {
     match verb {
-        Verb::Up { nodes, isolated, by_hand, no_dashboard } => {
-            let kind = LabKind { is_isolated: isolated, is_standalone: by_hand };
+        Verb::Up { nodes, isolated, standalone, no_dashboard } => {
+            let kind = LabKind { is_isolated: isolated, is_standalone: standalone };
             let took = up(directory, nodes, kind).await?.as_secs_f64();
-            print_lines(&[match by_hand {
+            print_lines(&[match standalone {
                 true => {
                     format!("{nodes} nodes started in {took:.1} s and are not in a cluster yet")
                 }
@@ -177,7 +168,11 @@ fn print_lines(lines: &[String]) -> Result<()> {
 /// How to reach the nodes, and any host settings that block their outbound traffic.
 async fn connection_hints(directory: &LabDirectory) -> Result<Vec<String>> {
     let mut lines = table::lines(directory, table::Format::Table)?;
-    lines.push("  eval $(bramble lab env 1) && docker node ls".to_owned());
+    let option = match directory.path().to_string_lossy().as_ref() {
+        DEFAULT_DIRECTORY => String::new(),
+        path => format!(" --dir {}", shlex::try_quote(path)?),
+    };
+    lines.push(format!("  eval $(bramble lab env 1{option}) && docker node ls"));
     let Some(gateway) = directory.gateway()? else { return Ok(lines) };
     let (first, interface) = (directory.node(1)?.address(), gateway.interface());
     lines.push(format!(

@@ -33,7 +33,7 @@ const PAUSE: Duration = Duration::from_secs(4);
 #[derive(Debug, Args)]
 pub struct Demo {
     /// Number of nodes
-    #[arg(long = "boards", value_name = "BOARDS", default_value_t = 3, value_parser = clap::value_parser!(u8).range(2..=20))]
+    #[arg(long, alias = "boards", value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u8).range(2..=20))]
     nodes: u8,
     /// Exit after the recovery instead of waiting for Ctrl-C
     #[arg(long)]

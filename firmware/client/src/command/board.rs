@@ -1,4 +1,4 @@
-//! `bramble board`
+//! `bramble hardware`
 
 use anyhow::Result;
 use bramble_api_types::overview::{BootReport, NodeReport};
@@ -22,7 +22,7 @@ pub(super) async fn show(client: &Client, format: &InspectFormat) -> Result<()> 
 fn describe(node: &NodeReport) -> String {
     let boot = node.boot.clone().unwrap_or_default();
     let mut lines: Vec<String> = [
-        ("Board", Some(&node.hostname)),
+        ("Hostname", Some(&node.hostname)),
         ("Model", node.profile.as_ref()),
         ("Node", Some(&node.node)),
         ("Address", Some(&node.address)),
@@ -33,7 +33,7 @@ fn describe(node: &NodeReport) -> String {
     .into_iter()
     .filter_map(|(name, text)| Some(format!("{name}: {}", text.filter(|text| !text.is_empty())?)))
     .collect();
-    lines.push(format!("Cluster: {}", if node.is_member { "member" } else { "seeking" }));
+    lines.push(format!("Cluster: {}", if node.is_member { "member" } else { "discovering" }));
     if boot.data_is_temporary {
         lines.push("Data: in memory, lost at the next reboot".to_owned());
     }
@@ -80,7 +80,7 @@ mod tests {
         let board: NodeReport = read(&board)?;
         assert_eq!(
             describe(&board),
-            "Board: pi-1\nModel: rpi4\nNode: n\nSlot: a\nCluster: member\nData: in memory, lost \
+            "Hostname: pi-1\nModel: rpi4\nNode: n\nSlot: a\nCluster: member\nData: in memory, lost \
              at the next reboot\nProblems:\n there is no network cable\n"
         );
         let table = board.boot.as_ref().map(|boot| phases(boot).render(&ListFormat::default()));

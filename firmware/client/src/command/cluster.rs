@@ -56,8 +56,8 @@ pub enum Cluster {
     /// Update the cluster's settings
     Update(Update),
     /// Manage client credentials
-    #[command(subcommand)]
-    Access(access::Access),
+    #[command(subcommand, aliases = ["access", "credentials"])]
+    Credential(access::Access),
     /// Generate the recovery key that encrypts backups
     RecoveryKey {
         /// File to create (default: print the key)
@@ -89,8 +89,8 @@ pub struct Update {
     subnet_size: Option<u8>,
     /// Floating IP, held by one node at a time, for your router's port forwarding ("" removes
     /// it)
-    #[arg(long, value_name = "ADDRESS")]
-    shared_address: Option<String>,
+    #[arg(long, alias = "shared-address", value_name = "ADDRESS")]
+    floating_ip: Option<String>,
     /// Pause service and OS updates until this is set to `false`
     #[arg(long, value_name = "BOOL")]
     hold_updates: Option<bool>,
@@ -134,12 +134,12 @@ impl Cluster {
                 }
                 spec.default_addr_pool = Some(changes.address_pools).filter(|it| !it.is_empty());
                 spec.subnet_size = changes.subnet_size;
-                spec.shared_address = changes.shared_address;
+                spec.shared_address = changes.floating_ip;
                 spec.hold_updates = changes.hold_updates;
                 update(client, &swarm, Query::new()).await?;
                 print("Cluster updated.\n")
             }
-            Self::Access(verb) => verb.run(client).await,
+            Self::Credential(verb) => verb.run(client).await,
             Self::RecoveryKey { file } => recovery_key::create(file.as_deref()),
             Self::Backup(verb) => verb.run(client).await,
             Self::Restore(verb) => verb.run(client).await,
@@ -221,10 +221,15 @@ async fn info(client: &Client, format: &InspectFormat) -> Result<()> {
         Err(error) if !node.is_member => return print(&format!("{error}\n")),
         Err(error) => (Value::Null, Some(error)),
     };
+    let list = if error.is_none() { super::problems::fetch(client).await? } else { None };
     format.print(&raw, || {
         let overview = error.map_or_else(|| read(&raw), Err)?;
         print(&headline(&overview))?;
-        nodes(&overview).print(&ListFormat::default())
+        nodes(&overview).print(&ListFormat::default())?;
+        print(&super::problems::describe(
+            &list.unwrap_or_default().problems,
+            jiff::Timestamp::now(),
+        ))
     })
 }
 

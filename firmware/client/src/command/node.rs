@@ -10,13 +10,14 @@ use clap::{Subcommand, ValueEnum};
 use super::{
     human::short_id,
     node_logs::NodeLogs,
-    output::{InspectFormat, ListFormat, Table, print},
+    output::{InspectFormat, ListFormat, Table, print, warn},
     ps::{self, TaskFormat},
+    suggestion,
     values::labels,
 };
-use crate::api::{Client, Query, escape};
+use crate::api::{Client, Query, escape, is_not_found};
 
-/// Boards of the cluster.
+/// Nodes of the cluster.
 #[derive(Debug, Subcommand)]
 pub enum Node {
     /// List nodes
@@ -64,7 +65,8 @@ pub enum Node {
         labels_removed: Vec<String>,
     },
     /// Approve pending nodes that have no cluster key, or list them if none is specified
-    Admit(pending::Admit),
+    #[command(alias = "admit")]
+    Approve(pending::Approve),
     /// Make a pending node flicker its LED for 30 seconds
     Blink {
         /// Hostname or address
@@ -141,7 +143,7 @@ impl Node {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         match self {
             Self::Ls { filters, format } => list(client, &filters, &format).await,
-            Self::Admit(admit) => admit.run(client).await,
+            Self::Approve(approve) => approve.run(client).await,
             Self::Blink { node } => pending::blink(client, &node).await,
             Self::Reject(reject) => reject.run(client).await,
             Self::Rename { node, name } => rename(client, &node, &name).await,
@@ -157,7 +159,14 @@ impl Node {
             Self::Ps { nodes, format } => {
                 let mut filters = Vec::new();
                 for node in &nodes {
-                    filters.push(format!("node={}", resolve(client, node).await?));
+                    let node = resolve(client, node).await?;
+                    // Only a warning, because a removed node can still have tasks.
+                    let found =
+                        client.open(&format!("/nodes/{}", escape(&node)), &Query::new()).await;
+                    if let Some(error) = found.err().filter(is_not_found) {
+                        warn(&[suggestion::add(client, error).await.to_string()]);
+                    }
+                    filters.push(format!("node={node}"));
                 }
                 ps::list(client, filters, &format).await
             }

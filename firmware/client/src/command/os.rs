@@ -53,10 +53,10 @@ pub struct Update {
     #[arg(value_name = "FILE|URL")]
     source: Option<String>,
     /// Update only this node (repeatable)
-    #[arg(short, long = "board", value_name = "NODE")]
+    #[arg(long = "node", alias = "board", short_alias = 'b', value_name = "NODE")]
     boards: Vec<String>,
     /// Stage the update without rebooting any node
-    #[arg(long)]
+    #[arg(long = "stage-only", alias = "send-only")]
     send_only: bool,
 }
 

@@ -117,6 +117,6 @@ fn require_current(node: &Applicant, action: &str) -> Result<(), ControlError> {
 
 fn missing(name: &str) -> ControlError {
     ControlError::Missing(format!(
-        "no pending node named {name}: list pending nodes with `bramble node admit`"
+        "no pending node named {name}: list pending nodes with `bramble node approve`"
     ))
 }

@@ -89,7 +89,7 @@ pub enum JoinRefusal {
     #[error("{0}")]
     Failed(String),
     /// The node has no credential and is not approved yet.
-    #[error("waiting for approval on the dashboard or with `bramble node admit`")]
+    #[error("waiting for approval on the dashboard or with `bramble node approve`")]
     Waiting,
     /// [`Self::Waiting`], with a request to blink the LED. Only sent to nodes that report hardware.
     #[error("waiting for approval; the administrator asked this node to blink its LED")]

@@ -1,4 +1,4 @@
-//! `bramble cluster access …`
+//! `bramble cluster credential …`
 
 use std::{
     fs::{self, DirBuilder, OpenOptions},
@@ -109,7 +109,7 @@ async fn issue(
     }
     write(folder, &asked?).with_context(|| {
         format!(
-            "the credential was issued but not saved: revoke it with `bramble cluster access rm \
+            "the credential was issued but not saved: revoke it with `bramble cluster credential rm \
              {name}`"
         )
     })

@@ -23,11 +23,11 @@ const MANUAL_ROWS: &[(&str, &str)] = &[
     ("Survives power cuts under write load", "Cut the power during an image pull; the node boots"),
     (
         "Boots with bad data, clock, network or settings, or a read-only card, and reports it",
-        "Put a typo in bramble.toml; `bramble board` names it",
+        "Put a typo in bramble.toml; `bramble hardware` names it",
     ),
     (
         "Reports a cloned card and a duplicate host name",
-        "Give two nodes the same hostname; `bramble board` warns",
+        "Give two nodes the same hostname; `bramble hardware` warns",
     ),
     (
         "Shuts down cleanly and reboots after a kernel panic",

@@ -1,4 +1,4 @@
-//! `bramble node admit`, `blink` and `reject`.
+//! `bramble node approve`, `blink` and `reject`.
 
 use anyhow::{Result, ensure};
 use bramble_api_types::live::PendingNode;
@@ -9,9 +9,9 @@ use crate::{
     command::output::{ListFormat, Table, print},
 };
 
-/// The arguments of `bramble node admit`.
+/// The arguments of `bramble node approve`.
 #[derive(Debug, Args)]
-pub struct Admit {
+pub struct Approve {
     /// Hostnames or addresses
     #[arg(value_name = "NODE")]
     nodes: Vec<String>,
@@ -35,7 +35,7 @@ pub struct Reject {
     format: ListFormat,
 }
 
-impl Admit {
+impl Approve {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         ensure!(self.name.is_none() || self.nodes.len() == 1, "--name requires exactly one node");
         if self.nodes.is_empty() {
