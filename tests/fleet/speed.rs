@@ -3,6 +3,7 @@
 
 mod backups;
 mod containers;
+mod files;
 mod ingress;
 mod mesh;
 mod offsite;

@@ -393,7 +393,13 @@ pub struct LocalPath {
     pub kind: PathKind,
     /// Lets the leader recognize a node that sees the client's own files.
     pub identity: String,
+    /// Its regular files, by their path below it, so that a plan can name those that will be skipped.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub files: SentFiles,
 }
+
+/// For each path: its SHA-256 in hexadecimal, its size, and whether it contains a NUL byte.
+pub type SentFiles = BTreeMap<String, (String, u64, bool)>;
 
 /// The type of a [`LocalPath`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,5 +1,6 @@
 //! `/volumes`: this node's volumes. `/bramble/volumes`: those of any node, their files and migrations.
 
+mod files;
 mod replication;
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -14,7 +15,7 @@ use axum::{
 };
 use bramble_api_types::{
     submitted::Submitted,
-    volume::{FileInVolume, ListedVolume, NewVolume, Volume, VolumeList, VolumesPruned},
+    volume::{ListedVolume, NewVolume, Volume, VolumeList, VolumesPruned},
 };
 use bramble_cluster::{BackupKind, NodeId};
 use bramble_control::{
@@ -22,7 +23,8 @@ use bramble_control::{
     peer::FORWARDED,
     transfers::{reader, streamed},
     volumes::{
-        self, catalog, files,
+        self, catalog,
+        files::VolumeFile,
         listing::{self, Scope},
         migration::{self, MigrationPlan},
         replication::CHECK_ROUTE,
@@ -46,7 +48,8 @@ const TAR: &str = "application/x-tar";
 const DUMP: &str = "application/octet-stream";
 
 pub(crate) fn routes() -> Routes {
-    Routes::on(Target::Local)
+    files::routes()
+        .and_on(Target::Local)
         .read("/volumes", get(list))
         .change("/volumes/create", post(create))
         .change("/volumes/prune", post(prune))
@@ -60,8 +63,7 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/volumes/{name}/move", post(migrate))
         .change("/bramble/volumes/{name}/arrival", post(receive).delete(withdraw))
         // Reading files needs write access, because volumes hold keys and databases.
-        .change("/bramble/volumes/{name}/archive", get(copy_out).put(copy_in))
-        .change("/bramble/volumes/{name}/file", get(stat))
+        .change("/bramble/volumes/{name}/archive", get(copy_out).put(files::copy_in))
         .and_on(Target::Leader)
         .read("/bramble/volumes/{name}/together", get(plan_migration))
         .read("/bramble/volumes/{name}/places", get(nodes_of))
@@ -168,16 +170,6 @@ async fn withdraw(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// `GET /bramble/volumes/{name}/file?path=`
-async fn stat(
-    State(control): State<Arc<Control>>,
-    Path(name): Path<String>,
-    parameters: Parameters,
-) -> Result<Json<FileInVolume>, ApiError> {
-    let path = parameters.get("path").unwrap_or("/").to_owned();
-    Ok(Json(files::stat(&control, &name, path).await?))
-}
-
 /// `GET /bramble/volumes/{name}/archive`: with `path`, one file or directory, renamed to `name`.
 /// Otherwise a backup: the dump if a label names a command and `files` is not set, or else all files.
 async fn copy_out(
@@ -191,7 +183,8 @@ async fn copy_out(
     let owned = |key| parameters.get(key).map(str::to_owned);
     let (content_type, chunks) = match owned("path") {
         Some(path) => {
-            (TAR, files::copy_out(&control, &name, path, owned("name"), compression).await?)
+            let file = VolumeFile { volume: name, path };
+            (TAR, file.copy_out(&control, owned("name"), compression).await?)
         }
         None => {
             let files_only = parameters.flag("files");
@@ -200,18 +193,6 @@ async fn copy_out(
         }
     };
     Ok(([(header::CONTENT_TYPE, content_type)], Body::from_stream(chunks)).into_response())
-}
-
-/// `PUT /bramble/volumes/{name}/archive?path=`
-async fn copy_in(
-    State(control): State<Arc<Control>>,
-    Path(name): Path<String>,
-    parameters: Parameters,
-    body: Body,
-) -> Result<StatusCode, ApiError> {
-    let path = parameters.get("path").unwrap_or("/").to_owned();
-    files::copy_in(&control, &name, path, reader(body)).await?;
-    Ok(StatusCode::NO_CONTENT)
 }
 
 /// `POST /bramble/volumes/{id}/use[?replaces=ID]`

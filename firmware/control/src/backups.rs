@@ -2,6 +2,7 @@
 
 mod cluster_access;
 mod coordinator;
+pub mod files;
 pub mod offsite;
 pub mod protection;
 pub mod report;

@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bramble_api_types::stack::SentFiles;
 use bramble_cluster::{Labels, NodeId, NodeState, TaskId, has_shared_options};
 use bramble_compose::deploy::inode_identity;
 use bramble_containers::{Layout, Unwritable, footprint, host_path};
@@ -42,6 +43,8 @@ pub struct Query {
     /// If set, the node reports only the mounts that this task could not write. The ID is
     /// text, because a JSON number cannot hold it.
     pub task: Option<String>,
+    /// By volume, the files that a deployment would send.
+    pub deliveries: BTreeMap<String, SentFiles>,
 }
 
 /// One node's response.
@@ -55,6 +58,8 @@ pub struct Report {
     /// The free bytes on the data disk.
     pub free: u64,
     pub unwritable: Vec<Unwritable>,
+    /// By volume, lists the files of [`Query::deliveries`] that would not be written.
+    pub would_skip: BTreeMap<String, String>,
     /// Whether the node runs a release without this route.
     #[serde(skip)]
     pub is_outdated: bool,
@@ -150,8 +155,14 @@ pub async fn report(control: &Control, query: Query) -> Report {
             ..Report::default()
         };
     }
-    let mut measured = BTreeMap::new();
+    let (mut measured, mut would_skip) = (BTreeMap::new(), BTreeMap::new());
     for volume in control.engine.volumes().list().await {
+        if let Some(sent) = query.deliveries.get(&volume.name)
+            && let Ok(files) = keeper.preview_delivery(&volume.name, sent.clone()).await
+            && !files.is_empty()
+        {
+            would_skip.insert(volume.name.clone(), summary(&files));
+        }
         let (skipped, leftovers) = keeper.undelivered_files(&volume.name).await;
         let (skipped, leftovers) = (summary(&skipped), summary(&leftovers));
         let (name, labels, options, path) =
@@ -177,6 +188,7 @@ pub async fn report(control: &Control, query: Query) -> Report {
             sizes: measure(measured),
             paths: find(&layout, query),
             free,
+            would_skip,
             ..Report::default()
         }
     })

@@ -4,6 +4,7 @@
 //! rename can escape it. The container's mounts are included.
 
 mod incremental;
+mod members;
 mod pack;
 mod unpack;
 mod walk;
@@ -19,7 +20,11 @@ use rustix::{
     io::Errno,
 };
 
-pub use self::{incremental::TrackedFiles, unpack::Unpacking};
+pub use self::{
+    incremental::TrackedFiles,
+    members::{Member, Selection},
+    unpack::Unpacking,
+};
 use super::{
     Limits, TarError,
     directory::{open_directory, open_in, path_of},

@@ -2,6 +2,7 @@
 //! does with its disk.
 
 pub mod changes;
+pub mod edits;
 pub mod handover;
 pub(crate) mod location;
 mod migration;

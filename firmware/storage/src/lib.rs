@@ -10,6 +10,7 @@
 
 pub mod backup;
 pub mod disks;
+pub mod files;
 pub mod mirror;
 pub mod transfer;
 

@@ -147,6 +147,6 @@ fn status_of(entry: &File) -> io::Result<Statx> {
 }
 
 /// Leads to the entry itself, even if that is a symbolic link.
-fn path_of(entry: &File) -> PathBuf {
+pub(crate) fn path_of(entry: &File) -> PathBuf {
     format!("/proc/self/fd/{}", entry.as_raw_fd()).into()
 }

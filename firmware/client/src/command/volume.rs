@@ -3,6 +3,7 @@
 mod backup;
 mod clone;
 mod copy;
+mod files;
 mod list;
 mod place;
 mod replicate;
@@ -109,6 +110,9 @@ pub enum Volume {
     Backups(stored::Backups),
     /// Restore a volume from a stored backup or a local file
     Restore(restore::Restore),
+    /// List, edit, rename, delete and restore the files in a volume
+    #[command(subcommand, alias = "file")]
+    Files(files::Files),
     /// Copy files between volumes, or between a volume and this computer
     Cp(copy::Copy),
     /// Copy all files of a volume to another volume, which is created or replaced
@@ -180,6 +184,7 @@ impl Volume {
             Self::Backups(backups) => backups.run(client).await,
             Self::Restore(restore) => restore.run(client).await,
             Self::Clone(clone) => clone.run(client).await,
+            Self::Files(files) => files.run(client).await,
             Self::Cp(copy) => copy.run(client).await,
             Self::Move { volume, target, on } => {
                 let target = super::node::resolve(client, &target).await?;

@@ -8,6 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use bramble_api_types::stack::SentFiles;
 use bramble_cluster::{CONTENT_ROOT, Digest};
 use ring::digest::{Context, SHA256};
 use serde_json::{Value, json};
@@ -145,6 +146,35 @@ impl ContentImage {
     }
 }
 
+/// Hashes the files at or below `source`, shallowest first, while their JSON fits in `budget` bytes.
+pub(super) fn describe(
+    tree: &impl FileTree,
+    source: &str,
+    mut budget: usize,
+) -> io::Result<SentFiles> {
+    /// The JSON of one file, without its path.
+    const ENTRY_BYTES: usize = 96;
+    let mut entries = Vec::from_iter(scan(tree, &[(String::new(), source.to_owned())].into())?);
+    entries.sort_by_cached_key(|(path, _)| path.matches('/').count());
+    let mut files = SentFiles::new();
+    for (path, entry) in entries {
+        let path = path[CONTENT_ROOT.len()..].trim_start_matches('/');
+        let Some(rest) = budget.checked_sub(path.len() + ENTRY_BYTES) else { break };
+        let mut hasher = Hasher::new();
+        match &entry.data {
+            FileData::OnDisk(file, size) => {
+                io::copy(&mut File::open(file)?.take(*size), &mut hasher).map(drop)?
+            }
+            FileData::InMemory(bytes) => hasher.write_all(bytes)?,
+            FileData::Directory | FileData::Link(_) => continue,
+        }
+        let (has_nul, (digest, size)) = (hasher.has_nul, hasher.finish());
+        files.insert(path.to_owned(), (digest.hex(), size, has_nul));
+        budget = rest;
+    }
+    Ok(files)
+}
+
 /// Lists all entries by their path in the layer. Checks the limits before any file is read.
 fn scan(
     tree: &impl FileTree,
@@ -234,17 +264,18 @@ fn descriptor(kind: &str, (digest, size): (Digest, u64)) -> Value {
 fn hash(text: &str) -> (Digest, u64) {
     let mut context = Context::new(&SHA256);
     context.update(text.as_bytes());
-    Hasher { context, size: text.len() as u64 }.finish()
+    Hasher { context, size: text.len() as u64, has_nul: false }.finish()
 }
 
 struct Hasher {
     context: Context,
     size: u64,
+    has_nul: bool,
 }
 
 impl Hasher {
     fn new() -> Self {
-        Self { context: Context::new(&SHA256), size: 0 }
+        Self { context: Context::new(&SHA256), size: 0, has_nul: false }
     }
 
     fn finish(self) -> (Digest, u64) {
@@ -257,6 +288,7 @@ impl Hasher {
 impl Write for Hasher {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.context.update(bytes);
+        self.has_nul = self.has_nul || bytes.contains(&0);
         self.size += bytes.len() as u64;
         Ok(bytes.len())
     }

@@ -8,12 +8,15 @@ use bramble_cluster::{CONTENT_LABEL, DIRECTORY_LABEL};
 
 use super::{
     Cluster,
-    content::{ContentImage, FileData, FileTree},
+    content::{ContentImage, FileData, FileTree, describe},
 };
 use crate::{
     ComposeError, Files,
     stack::{CONFIG_BYTES, Stack},
 };
+
+/// The part of a layout request that may describe files.
+const DESCRIPTION_BYTES: usize = 512 << 10;
 
 /// Returns the stack as it is deployed, and the images to upload before its services change.
 ///
@@ -62,7 +65,13 @@ fn local_paths(
             Some(_) => PathKind::File,
         };
         let identity = entry.map(|entry| entry.identity).unwrap_or_default();
-        paths.insert(source.clone(), LocalPath { relative: relative.clone(), kind, identity });
+        // Packing reports the errors, if these files are sent at all.
+        let files = describe(files, source, DESCRIPTION_BYTES / stack.relative_paths.len())
+            .unwrap_or_default();
+        paths.insert(
+            source.clone(),
+            LocalPath { relative: relative.clone(), kind, identity, files },
+        );
     }
     Ok(paths)
 }

@@ -1,6 +1,6 @@
 //! Delivers the files of a stack to a container's volume before the container is created.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, io, path::PathBuf};
 
 use bramble_cluster::{ContainerId, Digest, Labels};
 use bramble_threads::blocking;
@@ -39,6 +39,24 @@ impl Keeper {
         let (layout, image) = (self.layout().clone(), image.to_string());
         blocking(move || volumes::deliver(&layout, container, &volume, &image, content.as_deref()))
             .await
+    }
+
+    /// The files that a delivery would skip now. `sent` has the SHA-256 and size of each, and
+    /// whether it is binary.
+    ///
+    /// # Errors
+    /// If the volume cannot be read.
+    pub async fn preview_delivery(
+        &self,
+        name: &str,
+        sent: BTreeMap<String, (String, u64, bool)>,
+    ) -> io::Result<Vec<PathBuf>> {
+        let (directory, name) = (self.layout().volumes(), name.to_owned());
+        blocking(move || {
+            let home = volumes::replicated::state_directory(&directory.join(&name));
+            volumes::delivery::preview(&home, &volumes::data(&directory, &name), sent)
+        })
+        .await
     }
 
     /// The paths that the last delivery to a volume did not write, and those that it left behind.

@@ -295,6 +295,16 @@ impl HeldVolume {
         keeper.volume_users(&self.name, self.directory.clone()).await
     }
 
+    /// The host paths that its running containers mount.
+    pub async fn mount_sources(&self) -> Vec<PathBuf> {
+        let (users, layout) = (self.users().await, self.shared.layout.clone());
+        let mounts = users.into_iter().flat_map(move |id| Mounted::of(&layout, id));
+        blocking(move || {
+            mounts.map(|it| PathBuf::from(it.source)).filter(|it| it.is_absolute()).collect()
+        })
+        .await
+    }
+
     /// Waits until no running container uses it.
     pub async fn is_unused(&self) {
         let mut containers = self.shared.containers.clone();

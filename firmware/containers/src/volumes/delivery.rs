@@ -75,6 +75,19 @@ impl Record {
             _ => record,
         }
     }
+
+    fn compare(
+        &self,
+        root: &File,
+        files: &Path,
+        path: PathBuf,
+        new: Entry,
+    ) -> io::Result<Comparison> {
+        let (current, recorded) = (Entry::read(root, &path)?, self.marks.get(&path).cloned());
+        let has_journal = merge::has_journal(&files.join(&path));
+        let recorded_access = self.access.get(&path).copied();
+        Ok(Comparison { path, new, current, recorded, recorded_access, has_journal })
+    }
 }
 
 pub(super) fn status(home: &Path, files: &Path, image: &str) -> io::Result<DeliveryStatus> {
@@ -105,10 +118,7 @@ pub(super) fn deliver(home: &Path, files: &Path, image: &str, content: &Path) ->
     let mut comparisons = Vec::new();
     for path in [PathBuf::new()].into_iter().chain(paths(content)?) {
         let Some(new) = Entry::read(&source, &path)? else { continue };
-        let (current, recorded) = (Entry::read(&root, &path)?, record.marks.get(&path).cloned());
-        let has_journal = merge::has_journal(&files.join(&path));
-        let recorded_access = record.access.get(&path).copied();
-        comparisons.push(Comparison { path, new, current, recorded, recorded_access, has_journal });
+        comparisons.push(record.compare(&root, files, path, new)?);
     }
     let mut actions = merge::decide(&comparisons);
     write(&source, &root, &comparisons, &mut actions)?;
@@ -127,6 +137,25 @@ pub(super) fn deliver(home: &Path, files: &Path, image: &str, content: &Path) ->
     write_mark(&root, image)?;
     fs::remove_dir_all(files.join(STAGING))?;
     root.sync_all()
+}
+
+/// The files that [`deliver`] would skip now.
+pub(crate) fn preview(
+    home: &Path,
+    files: &Path,
+    sent: BTreeMap<String, (String, u64, bool)>,
+) -> io::Result<Vec<PathBuf>> {
+    let root = File::open(files)?;
+    let (record, mut comparisons) = (Record::of(home, &root), Vec::new());
+    for (path, (digest, size, is_binary)) in sent {
+        let new = Entry {
+            kind: Kind::File { digest, is_empty: size == 0, is_binary },
+            ..Entry::default()
+        };
+        comparisons.push(record.compare(&root, files, path.into(), new)?);
+    }
+    let decided = merge::decide(&comparisons).into_iter().zip(comparisons);
+    Ok(decided.filter(|(action, _)| *action == Action::Skip).map(|(_, file)| file.path).collect())
 }
 
 /// The relative paths below a directory, parents first.

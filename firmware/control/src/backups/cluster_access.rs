@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bramble_api_types::{stack_backup::StackBackupEvent, volume::FinishedBackup};
 use bramble_cluster::{
-    BackupName, BackupTarget, Command, DesiredState, NetworkMap, NodeId, TaskId,
+    BackupName, BackupTarget, Command, DesiredState, NetworkMap, NodeId, TaskId, VolumeId,
 };
 use bramble_storage::backup::{
     Arrival, BackupError, ClusterAccess, Deposit, LocalTask, ServiceRules, SpoolReader,
@@ -18,6 +18,7 @@ use crate::{
     Control, ControlError, leader,
     peer::{self, Call, escape},
     transfers::streamed,
+    volumes::catalog::fetch_obstacle,
 };
 
 /// How often a node that waits for a stack backup checks that the leader is the same.
@@ -42,6 +43,11 @@ impl ClusterAccess for Access {
             service: it.task.map(|task| task.service_name.to_string()).unwrap_or_default(),
         });
         tasks.collect()
+    }
+
+    async fn check_writable(&self, id: VolumeId, name: &str) -> Result<(), BackupError> {
+        let obstacle = fetch_obstacle(&self.0, id, name).await.map_err(unavailable)?;
+        obstacle.map_or(Ok(()), |reason| Err(BackupError::Conflict(reason)))
     }
 
     async fn rules(&self) -> Result<ServiceRules, BackupError> {

@@ -4,6 +4,7 @@
 //! - A restore reads everything that it needs before it changes anything, and never writes to the
 //!   repository.
 
+pub(super) mod files;
 pub mod jobs;
 mod manifest;
 mod restore;

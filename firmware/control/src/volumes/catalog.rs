@@ -5,12 +5,23 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use bramble_cluster::{
     ClusterState, Command, Feature, NodeId, Version, Volume, VolumeCommand, VolumeId,
 };
-use bramble_planner::{references::references, volumes::best_node_for};
+pub use bramble_planner::volumes::edits::obstacle;
+use bramble_planner::{
+    references::references,
+    volumes::{best_node_for, edits::copy_obstacle},
+};
+use hyper::StatusCode;
 use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};
 
-use crate::{Control, ControlError, leader, membership::MembershipState, peer::Call};
+use crate::{
+    Control, ControlError, leader,
+    membership::MembershipState,
+    peer::{self, Call, escape},
+};
 
+/// The leader's route for [`obstacle`].
+pub const OBSTACLE_ROUTE: &str = "/bramble/edit-obstacle";
 /// How long the cluster may take to record a volume of this node.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -71,6 +82,28 @@ pub(super) async fn fetch_needed(control: &Control) -> Result<BTreeSet<String>, 
             "failed to find out which volumes services need: {error}"
         ))
     })
+}
+
+/// [`obstacle`] for a volume of this node. No operation advances without a leader, so a manager
+/// then decides from what it knows.
+pub(crate) async fn fetch_obstacle(
+    control: &Control,
+    id: VolumeId,
+    name: &str,
+) -> Result<Option<String>, ControlError> {
+    if control.membership.state() != MembershipState::Member {
+        return Ok(None);
+    }
+    let node = control.cluster.node;
+    let call = Call::get(format!("{OBSTACLE_ROUTE}?on={node}&id={id}&name={}", escape(name)));
+    match leader::forward(control, &call).await? {
+        // A leader of an earlier release lacks the route.
+        Some(response) if response.status() != StatusCode::NOT_FOUND => peer::json(response).await,
+        _ => Ok(obstacle(&control.cluster.state(), node, id, name).or_else(|| {
+            let is_leader = control.cluster.leadership.borrow().is_leader_here;
+            copy_obstacle(control.node.network_map().volumes.get(&id).filter(|_| !is_leader)?, node)
+        })),
+    }
 }
 
 /// Waits until the cluster has recorded a volume of this node.

@@ -1,89 +1,120 @@
-//! Copies files into and out of the local node's volumes.
+//! Reads and changes the files in the local node's volumes.
 
-use std::io::Read;
+use std::{
+    io::{ErrorKind, Read},
+    sync::Arc,
+};
 
 use bramble_api_types::volume::FileInVolume;
-use bramble_cluster::Labels;
-use bramble_containers::VisitedVolume;
-use bramble_images::{Compression, Compressor, Files, FilesError, Unpacking};
+use bramble_cluster::{Labels, chain};
+use bramble_images::{Compression, Compressor, FilesError, TarError};
+use bramble_storage::files::{Download, FileError, Owners, VolumeFiles, VolumePath};
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
 
-use super::{create_local, find};
+use super::create_local;
 use crate::{
-    Control, ControlError,
+    Control, ControlError, backups,
     transfers::{Chunks, on_thread, written},
 };
 
 const S_IFMT: u32 = 0o170_000;
 const S_IFDIR: u32 = 0o040_000;
 
-/// Describes a file or directory in a volume.
-pub async fn stat(
-    control: &Control,
-    name: &str,
-    path: String,
-) -> Result<FileInVolume, ControlError> {
-    let mount = mount(control, name).await?;
-    let info = on_thread(move || Files::of_volume(&mount.path())?.look(&path)).await?;
-    let info = info.map_err(|error| files_error(name, &error))?;
-    Ok(FileInVolume {
-        name: info.name,
-        size: info.size,
-        is_directory: info.mode & S_IFMT == S_IFDIR,
-    })
+/// A path in a volume, as a request names it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct VolumeFile {
+    /// The volume's name, or the path of a bind mount.
+    pub volume: String,
+    /// The path in it.
+    pub path: String,
 }
 
-/// Archives one file or directory, optionally under a new name. Containers are not paused.
-pub async fn copy_out(
-    control: &Control,
-    name: &str,
-    path: String,
-    new_name: Option<String>,
-    compression: Compression,
-) -> Result<Chunks, ControlError> {
-    let mount = mount(control, name).await?;
-    let (directory, checked) = (mount.path(), path.clone());
-    let info = on_thread(move || Files::of_volume(&directory)?.look(&checked)).await?;
-    info.map_err(|error| files_error(name, &error))?;
-    Ok(written(move |output| {
-        let mut output = Compressor::new(output, compression);
-        let files = Files::of_volume(&mount.path())?;
-        match new_name {
-            Some(name) => files.pack_as(&path, &name, &mut output)?,
-            None => files.pack(&path, &mut output)?,
-        }
-        output.finish().map(drop).map_err(FilesError::Write)
-    }))
-}
-
-/// Unpacks an archive into a directory, even while the volume is in use. A missing volume is created.
-pub async fn copy_in(
-    control: &Control,
-    name: &str,
-    path: String,
-    archive: impl Read + Send + 'static,
-) -> Result<(), ControlError> {
-    if control.engine.volumes().find(name).await.is_none() {
-        create_local(control, name, Labels::new(), Labels::new()).await?;
+impl VolumeFile {
+    /// Runs an operation on its own thread. `verb` names it in errors.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        control: &Arc<Control>,
+        verb: &str,
+        operation: impl FnOnce(VolumeFiles, &VolumePath) -> Result<T, FileError> + Send + 'static,
+    ) -> Result<T, ControlError> {
+        let path = VolumePath::parse(&self.path).map_err(|error| self.error(verb, error))?;
+        let volume = backups::local(control).open_volume(&self.volume).await?;
+        let result = on_thread(move || operation(VolumeFiles::open(volume)?, &path)).await?;
+        result.map_err(|error| self.error(verb, error))
     }
-    let mount = mount(control, name).await?;
-    let unpacked = on_thread(move || {
-        Files::of_volume(&mount.path())?.unpack(&path, archive, Unpacking::default())
-    });
-    unpacked.await?.map_err(|error| files_error(name, &error))
-}
 
-/// Mounts a volume until the result is dropped.
-async fn mount(control: &Control, name: &str) -> Result<VisitedVolume, ControlError> {
-    find(control, name).await?;
-    control.engine.keeper().visit_volume(name).await.map_err(|error| ControlError::internal(&error))
-}
-
-fn files_error(volume: &str, error: &FilesError) -> ControlError {
-    match error {
-        FilesError::Missing { path } => {
-            ControlError::Missing(format!("no such file in volume {volume}: {path}"))
-        }
-        FilesError::Io { .. } | FilesError::Write(_) => ControlError::internal(error),
-        _ => ControlError::invalid(error),
+    /// Describes it for `volume cp`.
+    pub async fn stat(&self, control: &Arc<Control>) -> Result<FileInVolume, ControlError> {
+        let path = self.path.clone();
+        let info = self.run(control, "read", move |files, _| files.look(&path)).await?;
+        Ok(FileInVolume {
+            name: info.name,
+            size: info.size,
+            is_directory: info.mode & S_IFMT == S_IFDIR,
+        })
     }
+
+    /// Archives it, optionally under a new name. Containers are not paused.
+    pub async fn copy_out(
+        &self,
+        control: &Arc<Control>,
+        new_name: Option<String>,
+        compression: Compression,
+    ) -> Result<Chunks, ControlError> {
+        let path = self.path.clone();
+        let archive = self.run(control, "read", |files, _| files.archive(path, new_name)).await?;
+        Ok(written(move |output| {
+            let mut output = Compressor::new(output, compression);
+            archive.write(&mut output)?;
+            output.finish().map(drop).map_err(FileError::Io)
+        }))
+    }
+
+    /// Merges an archive into it, and returns warnings. A missing volume is created.
+    pub async fn copy_in(
+        &self,
+        control: &Arc<Control>,
+        archive: impl Read + Send + 'static,
+        owners: Owners,
+    ) -> Result<Vec<String>, ControlError> {
+        let name = &self.volume;
+        if !name.starts_with('/') && control.engine.volumes().find(name).await.is_none() {
+            super::primary::check_name(control, name)?;
+            create_local(control, name, Labels::new(), Labels::new()).await?;
+        }
+        self.run(control, "copy to", move |files, path| files.extract(path, archive, owners)).await
+    }
+
+    pub(crate) fn error(&self, verb: &str, error: FileError) -> ControlError {
+        let Self { volume, path } = self;
+        let message = format!("cannot {verb} {path:.300} in volume {volume}: {}", chain(&error));
+        let status = match error {
+            FileError::Backup(error) => return error.into(),
+            FileError::Missing | FileError::Archive(FilesError::Missing { .. }) => {
+                return ControlError::Missing(format!("no such file in volume {volume}: {path}"));
+            }
+            FileError::Conflict(_) => StatusCode::CONFLICT,
+            FileError::Changed(_) => StatusCode::PRECONDITION_FAILED,
+            FileError::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            FileError::Io(source)
+            | FileError::Archive(
+                FilesError::Io { source, .. } | FilesError::Archive(TarError::Read(source)),
+            ) => match source.kind() {
+                ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+                    StatusCode::INSUFFICIENT_STORAGE
+                }
+                ErrorKind::ResourceBusy => StatusCode::CONFLICT,
+                _ if source.raw_os_error().is_some() => StatusCode::INTERNAL_SERVER_ERROR,
+                _ => StatusCode::BAD_REQUEST,
+            },
+            FileError::Invalid(_) | FileError::Archive(_) => StatusCode::BAD_REQUEST,
+        };
+        ControlError::Refused { status, message }
+    }
+}
+
+/// Streams a download.
+pub fn stream(download: Download) -> Chunks {
+    written(move |mut output| download.write(&mut output))
 }

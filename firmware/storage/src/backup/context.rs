@@ -3,7 +3,7 @@
 use std::{fmt, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
-use bramble_cluster::{BackupTarget, ContainerId, NetworkMap, NodeId, TaskId};
+use bramble_cluster::{BackupTarget, ContainerId, NetworkMap, NodeId, TaskId, VolumeId};
 use bramble_engine::Engine;
 use bramble_planner::backup::ServiceRules;
 use tokio::sync::{Semaphore, oneshot};
@@ -41,6 +41,8 @@ pub trait ClusterAccess: Send + Sync + 'static {
     fn tasks(&self) -> Vec<LocalTask>;
     /// Asks the leader for the rules of this node's volumes.
     async fn rules(&self) -> Result<ServiceRules>;
+    /// Fails if a change to the files of this node's volume could be lost.
+    async fn check_writable(&self, id: VolumeId, name: &str) -> Result<()>;
     /// Shuts down a task, which its service then replaces.
     async fn stop_task(&self, task: TaskId) -> Result<()>;
     /// Calls [`Backups::store`] on another node.

@@ -15,6 +15,7 @@ pub use bramble_cluster::operation::BackupForm as Form;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 pub(super) use self::extract::extract;
+pub(crate) use self::extract::extract_path;
 pub use self::{
     container::ResticSetup,
     restic::{Download, Restic, Summary},
@@ -24,7 +25,7 @@ pub use self::{
 /// The name of a dump in its snapshot.
 pub(super) const DUMP_FILE: &str = "/dump";
 /// The name of an incremental archive in its snapshot.
-const CHANGES_FILE: &str = "/changes.tar";
+pub(crate) const CHANGES_FILE: &str = "/changes.tar";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A volume's entry in a manifest.
@@ -49,7 +50,7 @@ impl SavedVolume {
     }
 }
 
-fn snapshot_path(volume: VolumeId) -> String {
+pub(crate) fn snapshot_path(volume: VolumeId) -> String {
     format!("/volumes/{volume}")
 }
 

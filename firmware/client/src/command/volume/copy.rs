@@ -7,15 +7,18 @@ mod portable;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use bramble_api_types::volume::FileInVolume;
+use bramble_api_types::{files::SavedFile, volume::FileInVolume};
 use clap::Args;
 use http_body_util::BodyExt;
 use hyper::{Method, Response, body::Incoming};
 
-use super::place::{Place, upload};
+use super::place::{self, Place, split_node, upload};
 use crate::{
-    api::{Body, Client, is_not_found},
-    command::transfer::{check_output, save},
+    api::{Body, Client, collect, is_not_found},
+    command::{
+        output::warn,
+        transfer::{check_output, save},
+    },
 };
 
 /// The suffix that selects a directory's contents.
@@ -24,10 +27,13 @@ const CONTENT: &str = "/.";
 /// Copy files between volumes, or between a volume and this computer.
 #[derive(Debug, Args)]
 pub struct Copy {
-    /// VOLUME:PATH, NODE/VOLUME:PATH, a local path, or `-` for a tar archive
+    /// VOLUME:PATH, NODE/VOLUME:PATH, /BIND/MOUNT:PATH, a local path, or `-` for a tar archive
     source: String,
     /// Destination, in the same forms. An existing directory receives the files
     target: String,
+    /// Give all files in the destination volume the source's owners and modes
+    #[arg(short, long)]
+    archive: bool,
 }
 
 /// One end of a copy.
@@ -44,16 +50,28 @@ impl End {
         let Some((place, path)) = text.split_once(':').filter(|_| !is_path) else {
             return Self::Local(text.into());
         };
-        let (node, volume) = match place.split_once('/') {
-            Some((node, volume)) => (Some(node.to_owned()), volume),
-            None => (None, place),
-        };
+        Self::in_volume(place, path)
+    }
+
+    /// [`Self::parse`], except that an absolute path before a colon may be a bind mount.
+    async fn find(client: &Client, text: &str) -> Result<Self> {
+        if let Some((bind, path)) = text.split_once(':').filter(|_| text.starts_with('/'))
+            && !Path::new(text).exists()
+            && place::all(client, None).await?.iter().any(|it| it.name == split_node(bind).1)
+        {
+            return Ok(Self::in_volume(bind, path));
+        }
+        Ok(Self::parse(text))
+    }
+
+    fn in_volume(place: &str, path: &str) -> Self {
+        let (node, volume) = split_node(place);
         let path = match path {
             "" | "/" => CONTENT.to_owned(),
             path if path.starts_with('/') => path.to_owned(),
             path => format!("/{path}"),
         };
-        Self::Volume { node, volume: volume.to_owned(), path }
+        Self::Volume { node: node.map(str::to_owned), volume: volume.to_owned(), path }
     }
 
     /// Whether the path selects a directory's contents rather than the directory.
@@ -67,10 +85,13 @@ impl End {
 
 impl Copy {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let (source, target) = (End::parse(&self.source), End::parse(&self.target));
+        let (source, target) =
+            (End::find(client, &self.source).await?, End::find(client, &self.target).await?);
         match (&source, target) {
             (End::Local(_), End::Local(_)) => {
-                bail!("the source or the destination must be a volume: use VOLUME:PATH")
+                bail!(
+                    "the source or the destination must be a volume: use VOLUME:PATH, with a name or path from `bramble volume ls`"
+                )
             }
             (End::Volume { .. }, End::Local(file)) if file == Path::new("-") => {
                 check_output(&file)?;
@@ -84,15 +105,25 @@ impl Copy {
                 let place = Place::find_or_new(client, &volume, node.as_deref()).await?;
                 let (folder, name) =
                     into_volume(client, &place, &path, source.is_content()).await?;
-                let query = place.query().with("path", folder);
+                let owners = match &source {
+                    _ if self.archive => "archive",
+                    End::Local(file) if file != Path::new("-") => "inherit",
+                    _ => "keep",
+                };
+                let query = place.query().with("path", folder).with("owners", owners);
                 let to = place.path("/archive");
-                if let End::Local(file) = &source
+                let response = if let End::Local(file) = &source
                     && file == Path::new("-")
                 {
-                    upload(client, Method::PUT, &to, &query, file).await?;
+                    upload(client, Method::PUT, &to, &query, file).await?
                 } else {
                     let archive = read(client, &source, name.as_deref()).await?;
-                    client.send(Method::PUT, &to, &query, archive).await?;
+                    client.send(Method::PUT, &to, &query, archive).await?
+                };
+                if let Ok(SavedFile { warnings, .. }) =
+                    serde_json::from_slice(&collect(response).await?)
+                {
+                    warn(&warnings);
                 }
                 eprintln!("copied to volume {volume} on {}", place.hostname);
                 Ok(())

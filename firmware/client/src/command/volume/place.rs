@@ -96,6 +96,15 @@ impl Place {
     }
 }
 
+/// Splits `[NODE/]VOLUME`, where the volume may be the absolute path of a bind mount.
+pub(super) fn split_node(text: &str) -> (Option<&str>, &str) {
+    let text = text.trim_end_matches('/');
+    match text.split_once('/') {
+        Some((node, volume)) if !node.is_empty() => (Some(node), volume),
+        _ => (None, text),
+    }
+}
+
 /// The volumes of one node or of all, including bind mounts and unavailable volumes.
 pub(super) async fn all(client: &Client, node: Option<&str>) -> Result<Vec<ListedVolume>> {
     list(client, node, false).await

@@ -24,12 +24,22 @@ pub(in crate::backup) async fn extract(
     volume: &SavedVolume,
     staging: &Path,
 ) -> Result<Vec<String>> {
+    extract_path(setup, volume, staging, &snapshot_path(volume.id)).await
+}
+
+/// Like [`extract`], but only the snapshot's path `wanted` is complete afterwards.
+pub(crate) async fn extract_path(
+    setup: &ResticSetup,
+    volume: &SavedVolume,
+    staging: &Path,
+    wanted: &str,
+) -> Result<Vec<String>> {
     let (path, mut snapshots) = (snapshot_path(volume.id), volume.snapshots());
     let base = snapshots.next().unwrap_or_default();
     let target = if volume.form == Form::File { "/volumes" } else { &path };
     let setup = &for_speed(setup.clone());
     let restic = Restic::start(setup, vec![bind(staging, target.to_owned(), false)]).await?;
-    let mut warnings = restic.restore(base, &path).await?;
+    let mut warnings = restic.restore(base, wanted).await?;
 
     let directory = staging.to_owned();
     let is_empty = on_thread(move || {

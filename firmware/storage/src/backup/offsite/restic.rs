@@ -188,10 +188,13 @@ impl Restic {
 
     /// Restores `path` to the same path in the container, and returns warnings about metadata.
     pub(super) async fn restore(&self, snapshot: &str, path: &str) -> Result<Vec<String>> {
+        let literal = |text: String, special| text.replace(special, &format!("[\\{special}]"));
+        let pattern = path.replace('\\', "\\\\");
+        let pattern = &['[', '*', '?', ' '].into_iter().fold(pattern, literal);
         let attempt = |is_sparse: bool| async move {
             let mut arguments = vec!["restore", "--json", "--no-lock", "--target=/"];
             arguments.extend(is_sparse.then_some("--sparse"));
-            arguments.extend(["--include", path, "--", snapshot]);
+            arguments.extend(["--include", pattern, "--", snapshot]);
             let output = self.spawn(&arguments, false).await?.1;
             let messages = output.messages.clone();
             let result = output.discard().await;
@@ -214,8 +217,13 @@ impl Restic {
         Ok(self.spawn(&["ls", "--json", "--no-lock", "--", snapshot], false).await?.1)
     }
 
+    /// Like [`Self::list`], for one path and its direct entries.
+    pub(crate) async fn list_directory(&self, snapshot: &str, path: &str) -> Result<Download> {
+        Ok(self.spawn(&["ls", "--json", "--no-lock", "--", snapshot, path], false).await?.1)
+    }
+
     pub(super) async fn has_path(&self, snapshot: &str, path: &str) -> Result<bool> {
-        let output = self.run(&["ls", "--json", "--no-lock", "--", snapshot, path]).await?;
+        let output = self.list_directory(snapshot, path).await?.collect().await?;
         let lines = output.split(|byte| *byte == b'\n');
         Ok(lines.flat_map(serde_json::from_slice::<ListedFile>).any(|file| file.path == path))
     }

@@ -33,8 +33,8 @@ const CHECK_BYTES: usize = 64 << 10;
 /// Follows the size of the volume that a restore overwrites.
 #[derive(Debug, Clone)]
 pub struct Growth {
-    pub(super) backups: Backups,
-    pub(super) volume: Option<VolumeId>,
+    pub(in crate::backup) backups: Backups,
+    pub(in crate::backup) volume: Option<VolumeId>,
 }
 
 /// Calls `make_room` before each read, until it returns false.
@@ -63,7 +63,7 @@ impl Growth {
 
     /// Blocks reads while the file system of `directory` is nearly full. If the volume cannot grow,
     /// reading continues, because the rest may still fit.
-    pub(super) fn pace(
+    pub(in crate::backup) fn pace(
         self,
         input: impl Read,
         directory: PathBuf,
@@ -92,7 +92,7 @@ impl Growth {
         }
     }
 
-    async fn grows_beyond(&self, size: u64) -> bool {
+    pub(in crate::backup) async fn grows_beyond(&self, size: u64) -> bool {
         let started = Instant::now();
         while let Some((usable, requested)) = self.sizes() {
             let timeout = if requested > size { GROWTH_TIMEOUT } else { REQUEST_TIMEOUT };
@@ -105,7 +105,7 @@ impl Growth {
     }
 
     /// The usable and the requested size; `None` for a plain volume.
-    pub(super) fn sizes(&self) -> Option<(u64, u64)> {
+    pub(in crate::backup) fn sizes(&self) -> Option<(u64, u64)> {
         let map = self.backups.cluster.map();
         let replication = map.volumes.get(&self.volume?)?.replication.as_ref()?;
         Some((replication.usable_size, replication.size))

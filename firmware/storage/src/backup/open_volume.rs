@@ -1,0 +1,182 @@
+//! Coordinates access to a volume's single files with its backups, restores and moves.
+
+use std::{
+    fs::File,
+    io::{self, Read, Write},
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use bramble_cluster::FILE_LABEL;
+use bramble_containers::{HeldVolume, VisitedVolume};
+use bramble_planner::volumes::edits::copy_obstacle;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    context::Backups,
+    error::{BackupError, Result, cannot},
+    restore::Growth,
+    source::Source,
+    spool::has_space,
+};
+use crate::tree::path_of;
+
+/// A change waits this long for a backup, or as long as its upload took.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
+/// Transferred between two checks. A smaller file may use the disk's reserve, so that a
+/// configuration can be corrected on a nearly full disk.
+const CHECK_BYTES: usize = 2 << 20;
+
+/// A mounted volume or bind mount of this node. All methods block.
+#[derive(Debug)]
+pub struct OpenVolume {
+    pub(crate) path: PathBuf,
+    backups: Backups,
+    source: Source,
+    runtime: Handle,
+    opened_at: Instant,
+    _visit: Option<VisitedVolume>,
+}
+
+/// A transfer that fails once `check` does.
+struct Checked<T, F> {
+    stream: T,
+    check: F,
+    unchecked_bytes: usize,
+}
+
+impl Backups {
+    /// Mounts a volume or finds a tracked bind mount.
+    pub async fn open_volume(&self, name: &str) -> Result<OpenVolume> {
+        let source = self.source(name).await?;
+        self.require_present(&source).await?;
+        let (path, _visit) = match &source.directory {
+            Some(directory) if name.starts_with('/') => (directory.clone(), None),
+            _ => {
+                let visit = self.engine.keeper().visit_volume(name).await;
+                let visit = visit.map_err(cannot("mount the volume"))?;
+                (visit.path(), Some(visit))
+            }
+        };
+        let (runtime, opened_at) = (Handle::current(), Instant::now());
+        Ok(OpenVolume { path, backups: self.clone(), source, runtime, opened_at, _visit })
+    }
+}
+
+impl OpenVolume {
+    /// The name of the file, if the volume holds a stack's single file.
+    pub(crate) fn mounted_file(&self) -> Option<&String> {
+        self.source.labels.get(FILE_LABEL)
+    }
+
+    /// A directory whose hidden entries the daemon deletes at startup.
+    pub(crate) fn scratch(&self) -> PathBuf {
+        self.backups.engine.keeper().layout().volumes()
+    }
+
+    pub(crate) fn check_writable(&self) -> Result<()> {
+        self.runtime
+            .block_on(self.backups.cluster.check_writable(self.source.id, &self.source.name))
+    }
+
+    /// Takes the volume's lock, provided that no operation would discard a change made under it.
+    pub(crate) fn lock(&self) -> Result<HeldVolume> {
+        let deadline = Instant::now() + self.opened_at.elapsed().max(LOCK_TIMEOUT);
+        loop {
+            let held = self.runtime.block_on(self.backups.hold(&self.source));
+            self.check_writable()?;
+            if !matches!(held, Err(BackupError::Conflict(_))) || Instant::now() > deadline {
+                return held;
+            }
+        }
+    }
+
+    pub(crate) fn mount_sources(&self, lock: &HeldVolume) -> Vec<PathBuf> {
+        self.runtime.block_on(lock.mount_sources())
+    }
+
+    pub(crate) fn pause_users(&self, lock: &mut HeldVolume) -> Result<()> {
+        self.runtime.block_on(lock.pause_users()).map_err(cannot("pause the volume's containers"))
+    }
+
+    /// Wraps data that is written to `directory`. Reads wait for a replicated volume to grow, and
+    /// fail before the disk is full.
+    pub(crate) fn pace(&self, data: impl Read, directory: &File) -> impl Read {
+        let stream = self.growth().pace(
+            data,
+            path_of(directory),
+            self.runtime.clone(),
+            CancellationToken::new(),
+        );
+        let stays = self.stays();
+        let check = move || match has_space(directory) {
+            true => stays(),
+            false => Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is almost full")),
+        };
+        Checked { stream, check, unchecked_bytes: 0 }
+    }
+
+    /// Wraps the destination of a download.
+    pub(crate) fn watch(&self, stream: impl Write) -> impl Write {
+        Checked { stream, check: self.stays(), unchecked_bytes: 0 }
+    }
+
+    /// Repeats a failed job as long as a replicated volume grows.
+    pub(crate) fn retry_while_growing<T, E>(
+        &self,
+        job: impl Fn() -> std::result::Result<T, E>,
+    ) -> std::result::Result<T, E> {
+        let growth = self.growth();
+        loop {
+            let (before, result) = (growth.sizes(), job());
+            let grows = |(usable, _)| self.runtime.block_on(growth.grows_beyond(usable));
+            if result.is_ok() || !before.is_some_and(grows) {
+                return result;
+            }
+        }
+    }
+
+    fn growth(&self) -> Growth {
+        Growth { backups: self.backups.clone(), volume: Some(self.source.id) }
+    }
+
+    /// A check that fails once the volume starts to leave this node, which open files would delay.
+    fn stays(&self) -> impl Fn() -> io::Result<()> {
+        let cluster = &self.backups.cluster;
+        let obstacle =
+            || copy_obstacle(cluster.map().volumes.get(&self.source.id)?, cluster.node());
+        let known = obstacle();
+        move || match obstacle().filter(|reason| Some(reason) != known.as_ref()) {
+            Some(reason) => Err(io::Error::new(io::ErrorKind::ResourceBusy, reason)),
+            None => Ok(()),
+        }
+    }
+}
+
+impl<T, F: Fn() -> io::Result<()>> Checked<T, F> {
+    fn count(&mut self, bytes: usize) -> io::Result<usize> {
+        self.unchecked_bytes += bytes;
+        if self.unchecked_bytes >= CHECK_BYTES {
+            (self.check)()?;
+            self.unchecked_bytes = 0;
+        }
+        Ok(bytes)
+    }
+}
+
+impl<T: Read, F: Fn() -> io::Result<()>> Read for Checked<T, F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.stream.read(buffer).and_then(|bytes| self.count(bytes))
+    }
+}
+
+impl<T: Write, F: Fn() -> io::Result<()>> Write for Checked<T, F> {
+    fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
+        self.stream.write(buffer).and_then(|bytes| self.count(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.stream.flush()
+    }
+}

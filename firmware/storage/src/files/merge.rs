@@ -1,0 +1,217 @@
+//! Moves staged files into a volume. It never deletes a file that has no staged counterpart.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, File, Metadata},
+    io::{self, BufRead, BufReader, Read},
+    os::unix::fs::MetadataExt,
+    path::Path,
+};
+
+use bramble_api_types::files::{Existing, RestoredFiles};
+use rustix::{
+    fs::{FallocateFlags, RenameFlags, fallocate, renameat, renameat_with},
+    io::Errno,
+};
+
+use super::{
+    access::{Owner, Owners, if_supported},
+    error::{FileError, Result},
+    path::{DEPTH_MAX, is_reserved},
+    root::{Identity, Place, identity},
+};
+use crate::tree::{copy_attributes, path_of};
+
+/// How many conflicting files an error names.
+const NAMED_CONFLICTS: usize = 5;
+const COMPARED_BYTES: usize = 64 << 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Merge {
+    pub(super) existing: Existing,
+    pub(super) owners: Owners,
+    /// The files that are mounted on their own. Such a mount follows the inode, not the name.
+    pub(super) mounted: BTreeSet<Identity>,
+    pub(super) outcome: RestoredFiles,
+}
+
+impl Merge {
+    /// Fails if [`Self::apply`] would meet a conflict. `path` names `old` in messages.
+    pub(super) fn check(&self, new: Place<'_>, old: Place<'_>, path: &Path) -> Result<()> {
+        let mut names = Vec::new();
+        self.conflicts(new, old, path, &mut names)?;
+        if let Some(last) = names.get_mut(NAMED_CONFLICTS) {
+            "and more".clone_into(last);
+        }
+        match names.is_empty() {
+            true => Ok(()),
+            false => Err(FileError::Changed(format!(
+                "nothing was changed, because files in the volume differ from the backup: {}",
+                names.join(", ")
+            ))),
+        }
+    }
+
+    /// Puts a flushed file or tree in place, and flushes that change.
+    pub(super) fn apply(&mut self, new: Place<'_>, old: Place<'_>, path: &Path) -> Result<()> {
+        self.merge(new, old, path, Owner::of(old.0)?)?;
+        Ok(old.0.sync_all()?)
+    }
+
+    fn conflicts(
+        &self,
+        new: Place<'_>,
+        old: Place<'_>,
+        path: &Path,
+        names: &mut Vec<String>,
+    ) -> Result<()> {
+        let (Some(staged), Some(current)) = (new.status()?, old.status()?) else { return Ok(()) };
+        if self.existing == Existing::Keep || names.len() > NAMED_CONFLICTS {
+            return Ok(());
+        } else if staged.is_dir() != current.is_dir() {
+            let is = if current.is_dir() { "is" } else { "is not" };
+            let path = path.display();
+            return Err(FileError::Conflict(format!(
+                "/{path} {is} a directory: rename or delete it first"
+            )));
+        } else if staged.is_dir() {
+            for_children(new, old, |new, old| self.conflicts(new, old, &path.join(new.1), names))?;
+        } else if self.existing == Existing::Refuse && !is_same((new, &staged), (old, &current))? {
+            names.push(format!("/{}", path.display()));
+        }
+        Ok(())
+    }
+
+    fn merge(&mut self, new: Place<'_>, old: Place<'_>, path: &Path, user: Owner) -> Result<()> {
+        let staged = new.status()?.ok_or(FileError::Missing)?;
+        let Some(current) = old.status()? else { return self.add(new, old, user) };
+        if staged.is_dir() && current.is_dir() {
+            let directory = old.directory()?;
+            let user = Owner::of(&directory)?;
+            for_children(new, old, |new, old| {
+                if self.owners == Owners::Archive
+                    && let (Ok(from), Ok(to)) = (new.directory(), old.directory())
+                {
+                    copy_attributes(&from, &to)?;
+                }
+                self.merge(new, old, &path.join(new.1), user)
+            })?;
+            return Ok(directory.sync_all()?);
+        } else if self.existing != Existing::Replace {
+            self.outcome.kept += 1;
+            return Ok(());
+        }
+        self.outcome.restored += 1;
+        if staged.is_file() && current.is_file() {
+            if self.owners != Owners::Archive {
+                keep_access(&old.file()?, &new.file()?)?;
+            }
+            if self.mounted.contains(&identity(&current)) {
+                if !replace_keeping_inode(new, old)? {
+                    let path = path.display();
+                    self.outcome.warnings.push(format!("restart the containers that mount /{path}: they still have the previous file"));
+                }
+                return Ok(());
+            }
+        }
+        Ok(renameat(new.0, new.1, old.0, old.1)?)
+    }
+
+    fn add(&mut self, new: Place<'_>, old: Place<'_>, user: Owner) -> Result<()> {
+        new.walk(DEPTH_MAX, &mut |place, status| {
+            self.outcome.restored += u64::from(!status.is_dir());
+            if self.owners == Owners::Inherit && user.0 != 0 {
+                if_supported(user.set(place))?;
+            }
+            Ok(())
+        })?;
+        rename_new(new, old)
+    }
+}
+
+/// Renames an entry, unless the new name exists.
+pub(super) fn rename_new(from: Place<'_>, to: Place<'_>) -> Result<()> {
+    Ok(match renameat_with(from.0, from.1, to.0, to.1, RenameFlags::NOREPLACE) {
+        // NFS lacks the flag.
+        Err(Errno::INVAL) if to.status()?.is_some() => Err(Errno::EXIST),
+        Err(Errno::INVAL) => renameat(from.0, from.1, to.0, to.1),
+        result => result,
+    }?)
+}
+
+fn for_children(
+    new: Place<'_>,
+    old: Place<'_>,
+    mut visit: impl FnMut(Place<'_>, Place<'_>) -> Result<()>,
+) -> Result<()> {
+    let (new, old) = (new.directory()?, old.directory()?);
+    // A share may skip entries of a directory that changes while it is read.
+    let names = fs::read_dir(path_of(&new))?.map(|entry| entry.map(|it| it.file_name()));
+    let names = names.collect::<io::Result<Vec<_>>>()?;
+    let mut names = names.iter().filter(|name| !is_reserved(name));
+    names.try_for_each(|name| visit(Place(&new, name), Place(&old, name)))
+}
+
+/// Gives `new` the owner, mode and extended attributes of `old`.
+fn keep_access(old: &File, new: &File) -> Result<()> {
+    let modified = new.metadata()?.modified()?;
+    if_supported(copy_attributes(old, new))?;
+    let access = |file: &File| file.metadata().map(|it| (it.uid(), it.gid(), it.mode()));
+    if access(old)? != access(new)? {
+        return Err(FileError::Conflict(
+            "its disk or share does not let this node keep the file's owner and mode".to_owned(),
+        ));
+    }
+    if_supported(new.set_modified(modified))?;
+    Ok(new.sync_all()?)
+}
+
+/// Replaces a file, and returns whether its inode has the new contents. The staged file holds the
+/// name while the inode is rewritten, so a power cut leaves a complete file.
+fn replace_keeping_inode(new: Place<'_>, old: Place<'_>) -> Result<bool> {
+    let (source, current) = (new.file()?, old.file()?);
+    let length = source.metadata()?.len();
+    let exchange = || renameat_with(new.0, new.1, old.0, old.1, RenameFlags::EXCHANGE);
+    // A running program cannot be opened for writing.
+    let inode = File::options().write(true).open(path_of(&current)).ok();
+    if let Some(inode) = &inode
+        && let Err(full @ (Errno::NOSPC | Errno::DQUOT)) =
+            fallocate(inode, FallocateFlags::KEEP_SIZE, 0, length)
+    {
+        return Err(full.into());
+    }
+    let Some(inode) = inode.filter(|_| exchange().is_ok()) else {
+        renameat(new.0, new.1, old.0, old.1)?;
+        return Ok(false);
+    };
+    old.0.sync_all()?;
+    let rewritten = io::copy(&mut &source, &mut &inode)
+        .and_then(|length| inode.set_len(length))
+        .and_then(|()| if_supported(copy_attributes(&source, &inode)))
+        .and_then(|()| inode.sync_all());
+    Ok(rewritten.is_ok() && exchange().is_ok())
+}
+
+fn is_same(
+    (new, staged): (Place<'_>, &Metadata),
+    (old, current): (Place<'_>, &Metadata),
+) -> Result<bool> {
+    if (staged.file_type(), staged.len()) != (current.file_type(), current.len()) {
+        return Ok(false);
+    } else if staged.is_symlink() {
+        return Ok(fs::read_link(new.path())? == fs::read_link(old.path())?);
+    } else if !staged.is_file() {
+        return Ok(staged.rdev() == current.rdev());
+    }
+    let (mut new, old) = (BufReader::with_capacity(COMPARED_BYTES, new.file()?), old.file()?);
+    let mut found = Vec::with_capacity(COMPARED_BYTES);
+    loop {
+        let expected = new.fill_buf()?;
+        found.clear();
+        (&old).take(expected.len() as u64).read_to_end(&mut found)?;
+        if expected.is_empty() || found != expected {
+            return Ok(expected.is_empty());
+        }
+        new.consume(found.len());
+    }
+}

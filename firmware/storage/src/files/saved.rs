@@ -1,0 +1,178 @@
+//! The files in a backup. Symbolic links in it are never followed.
+
+mod offsite;
+
+use std::{
+    ffi::OsStr,
+    fmt,
+    io::{self, BufReader, BufWriter, Read, Write},
+};
+
+use bramble_api_types::files::{FileEntry, FilePage, PageRequest};
+use bramble_images::{Files, Member, Selection, Unpacking};
+use rustix::fs::FileType;
+
+pub use self::offsite::OffsiteFiles;
+use super::{
+    error::{FileError, NOT_A_FILE, Result},
+    page::{Pager, kind_of, time_of},
+    path::{VolumePath, text_of},
+    root::Place,
+    staging::{ITEM, Staging},
+};
+use crate::{backup::OpenVolume, tree::path_of};
+
+pub(super) const CHUNK_BYTES: usize = 64 << 10;
+
+type Opener = dyn Fn() -> Result<Box<dyn Read + Send>> + Send;
+type Writer = dyn FnOnce(&mut dyn Write) -> Result<()> + Send;
+
+/// The backup of one volume.
+pub enum SavedFiles {
+    /// A function that opens an archive. An archive has no index, so each operation reads all of it.
+    Archive(Box<Opener>),
+    /// A volume in an off-site backup.
+    Offsite(Box<OffsiteFiles>),
+}
+
+/// A file or an archive that has been found but not read yet.
+pub struct Download {
+    /// Its size, if that is known.
+    pub length: Option<u64>,
+    writer: Box<Writer>,
+}
+
+impl SavedFiles {
+    /// The error for a backup that is the output of a command.
+    pub const DUMP: FileError = FileError::Invalid(
+        "the backup is a database dump, which has no separate files: restore the whole volume",
+    );
+
+    /// Describes a path, with a page of its entries if it is a directory.
+    pub fn list(&self, path: &VolumePath, request: &PageRequest) -> Result<FilePage> {
+        let open = match self {
+            Self::Archive(open) => open,
+            Self::Offsite(files) => return files.list(path, request),
+        };
+        let (mut pager, mut own) = (Pager::new(request), path.is_root().then(FileEntry::default));
+        Member::scan(open()?, |member, _| {
+            offer(&member, path, &mut own, &mut pager);
+            Ok(())
+        })?;
+        pager.finish(own.ok_or(FileError::Missing)?, |entry| Ok(Some(entry)))
+    }
+
+    /// Opens a file, or a directory as a tar archive.
+    pub fn download(self, path: &VolumePath) -> Result<Download> {
+        let open = match self {
+            Self::Archive(open) => open,
+            Self::Offsite(files) => return files.download(path),
+        };
+        let selection = Selection::find(open()?, &path.0)?.ok_or(FileError::Missing)?;
+        let name = path.name().to_owned();
+        match selection.kind() {
+            FileType::RegularFile => {
+                Ok(Download::new(None, move |output| Ok(selection.copy(open()?, output)?)))
+            }
+            FileType::Directory => {
+                Ok(Download::new(None, move |output| Ok(selection.pack(open()?, &name, output)?)))
+            }
+            _ => Err(NOT_A_FILE),
+        }
+    }
+
+    /// Makes a path the staged item, and returns warnings about its metadata.
+    pub(super) fn extract(
+        &self,
+        path: &VolumePath,
+        staging: &Staging,
+        volume: &OpenVolume,
+    ) -> Result<Vec<String>> {
+        let open = match self {
+            Self::Archive(open) => open,
+            Self::Offsite(files) => {
+                return volume.retry_while_growing(|| files.extract(path, staging));
+            }
+        };
+        let selection = Selection::find(open()?, &path.0)?.ok_or(FileError::Missing)?;
+        let (archive, files) = (open()?, Files::of_volume(&staging.path())?);
+        let (reader, writer) = io::pipe()?;
+        // If this thread fails, its archive lacks the end marker that the extraction requires.
+        std::thread::Builder::new().name("files".to_owned()).spawn(move || {
+            selection.pack(archive, ITEM.as_ref(), BufWriter::with_capacity(CHUNK_BYTES, writer))
+        })?;
+        let whole = Unpacking { is_whole: true, ..Unpacking::default() };
+        Ok(files.unpack_with_warnings("/", volume.pace(reader, &staging.directory), whole)?)
+    }
+}
+
+impl Download {
+    /// Writes all of it.
+    pub fn write(self, output: &mut dyn Write) -> Result<()> {
+        (self.writer)(output)?;
+        Ok(output.flush()?)
+    }
+
+    pub(super) fn new(
+        length: Option<u64>,
+        writer: impl FnOnce(&mut dyn Write) -> Result<()> + Send + 'static,
+    ) -> Self {
+        Self { length, writer: Box::new(writer) }
+    }
+
+    /// A regular file, or an archive of a directory under `name`.
+    pub(super) fn of(place: Place<'_>, name: &OsStr) -> Result<Self> {
+        if let Ok(directory) = place.directory() {
+            let (files, name) = (Files::of_volume(&path_of(&directory))?, text_of(name));
+            return Ok(Self::new(None, move |output| Ok(files.pack_as("/.", &name, output)?)));
+        }
+        let file = place.file()?;
+        let length = file.metadata()?.len();
+        Ok(Self::new(Some(length), move |output| {
+            match io::copy(&mut BufReader::with_capacity(CHUNK_BYTES, file.take(length)), output)? {
+                copied if copied == length => Ok(()),
+                _ => Err(FileError::Changed("the file was truncated while it was read".to_owned())),
+            }
+        }))
+    }
+}
+
+impl fmt::Debug for SavedFiles {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("SavedFiles").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Download {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Download").field("length", &self.length).finish_non_exhaustive()
+    }
+}
+
+/// Notes a member if it is the listed path, or one of its entries. Returns whether it is either.
+fn offer(
+    member: &Member,
+    listed: &VolumePath,
+    own: &mut Option<FileEntry>,
+    pager: &mut Pager<'_, FileEntry>,
+) -> bool {
+    let (name, (uid, gid, mode)) = (member.path.file_name().unwrap_or_default(), member.access());
+    let describe = || FileEntry {
+        name: text_of(name),
+        kind: kind_of(member.kind()),
+        size: member.size(),
+        mode,
+        uid,
+        gid,
+        modified_at: time_of(member.modified()),
+        target: text_of(member.target()),
+    };
+    if member.path == listed.0 {
+        *own = Some(describe());
+    } else if member.path.parent() == Some(&listed.0) {
+        pager.offer(name, member.kind().is_dir(), describe);
+    } else {
+        return false;
+    }
+    true
+}

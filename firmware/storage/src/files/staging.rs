@@ -1,0 +1,102 @@
+//! A directory for files that are not complete yet.
+
+use std::{
+    ffi::OsString,
+    fs::{self, File},
+    io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use bramble_images::Files;
+use rustix::fs::{AtFlags, Mode, StatxFlags, XattrFlags, fgetxattr, fsetxattr, mkdirat, statx};
+
+use super::root::Place;
+use crate::tree::path_of;
+
+/// The name of the staged file or directory.
+pub(super) const ITEM: &str = "item";
+const DEFAULT_ACL: &str = "system.posix_acl_default";
+/// An unlocked directory of this age was left by a crash. A younger one may belong to another node
+/// on the same share.
+const ABANDONED_AFTER: Duration = Duration::from_secs(6 * 3_600);
+
+/// Dropping it deletes its files.
+#[derive(Debug)]
+pub(super) struct Staging {
+    pub(super) directory: File,
+    parent: File,
+    name: OsString,
+}
+
+impl Staging {
+    /// Creates one from which files can be renamed to `destination`, preferably in the node's
+    /// `volumes` directory: no container sees that, and the daemon cleans it at startup.
+    pub(super) fn near(destination: &File, root: &File, volumes: &Path) -> io::Result<Self> {
+        let (outside, wanted) = (File::open(volumes).ok(), mount_of(destination)?);
+        let mut candidates = outside.iter().chain([root]);
+        let parent = candidates.find(|it| mount_of(it).is_ok_and(|mount| mount == wanted));
+        let staging =
+            Self::create(parent.unwrap_or(destination)).or_else(|_| Self::create(destination))?;
+        let mut acl = vec![0; 64 << 10];
+        if let Ok(length) = fgetxattr(destination, DEFAULT_ACL, &mut acl[..]) {
+            fsetxattr(&staging.directory, DEFAULT_ACL, &acl[..length], XattrFlags::empty())?;
+        }
+        Ok(staging)
+    }
+
+    pub(super) fn create(parent: &File) -> io::Result<Self> {
+        // Backups, moves and checkpoints leave out this prefix.
+        let prefix = format!("{}upload-", Files::CHECKPOINT_PREFIX);
+        for entry in fs::read_dir(path_of(parent))?.flatten() {
+            let name = entry.file_name();
+            if name.as_encoded_bytes().starts_with(prefix.as_bytes())
+                && is_abandoned(Place(parent, &name))
+            {
+                remove(Place(parent, &name));
+            }
+        }
+        let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
+        let name = OsString::from(format!("{prefix}{random:016x}"));
+        mkdirat(parent, &name, Mode::RWXU)?;
+        let directory = Place(parent, &name).directory()?;
+        // Some shares cannot lock directories.
+        let _ = directory.try_lock();
+        Ok(Self { directory, parent: parent.try_clone()?, name })
+    }
+
+    pub(super) fn item(&self) -> Place<'_> {
+        Place(&self.directory, ITEM.as_ref())
+    }
+
+    /// A path that is valid in this process.
+    pub(super) fn path(&self) -> PathBuf {
+        path_of(&self.directory)
+    }
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        remove(Place(&self.parent, &self.name));
+    }
+}
+
+fn is_abandoned(place: Place<'_>) -> bool {
+    place.directory().is_ok_and(|directory| {
+        let modified = directory.metadata().and_then(|status| status.modified());
+        modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > ABANDONED_AFTER))
+            && !matches!(directory.try_lock(), Err(fs::TryLockError::WouldBlock))
+    })
+}
+
+fn remove(place: Place<'_>) {
+    if let Err(error) = bramble_durable::if_exists(fs::remove_dir_all(place.path())) {
+        tracing::warn!(%error, "failed to delete staged files");
+    }
+}
+
+fn mount_of(file: &File) -> io::Result<(u64, u64)> {
+    let mount = statx(file, c"", AtFlags::EMPTY_PATH, StatxFlags::MNT_ID)?.stx_mnt_id;
+    Ok((mount, file.metadata()?.dev()))
+}

@@ -1,0 +1,330 @@
+//! The operations on the files of one volume on this node.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io::{self, BufReader, Read},
+    path::Path,
+};
+
+use bramble_api_types::files::{Existing, FilePage, PageRequest, RestoredFiles, SavedFile};
+use bramble_containers::HeldVolume;
+use bramble_durable::if_exists;
+use bramble_images::{FileInfo, Files, Unpacking, decompressed};
+use rustix::{fs::syncfs, io::Errno};
+
+use super::{
+    access::{Owner, Owners, create_directories, inherit},
+    error::{FileError, NOT_A_FILE, Result},
+    merge::{Merge, rename_new},
+    path::{DEPTH_MAX, VolumePath},
+    root::{Identity, Place, Root, identity},
+    saved::{CHUNK_BYTES, Download, SavedFiles},
+    staging::{ITEM, Staging},
+};
+use crate::{backup::OpenVolume, tree::path_of};
+
+/// What a save may replace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Condition {
+    /// Nothing.
+    Absent,
+    /// The version that [`VolumeFiles::read`] returned.
+    Version(String),
+    /// Any regular file.
+    Any,
+}
+
+/// The files of a volume or bind mount.
+#[derive(Debug)]
+pub struct VolumeFiles {
+    /// Closed first, so that the volume can be unmounted.
+    root: Root,
+    volume: OpenVolume,
+}
+
+impl VolumeFiles {
+    /// Opens a volume's top directory.
+    pub fn open(volume: OpenVolume) -> Result<Self> {
+        Ok(Self { root: Root::open(&volume.path)?, volume })
+    }
+
+    /// Describes a path, with a page of its entries if it is a directory.
+    pub fn list(&self, path: &VolumePath, request: &PageRequest) -> Result<FilePage> {
+        let is_single_file = self.root.only.is_some() || self.volume.mounted_file().is_some();
+        Ok(FilePage { is_single_file, ..self.root.list(path, request)? })
+    }
+
+    /// Reads a file for editing, and returns its version too.
+    pub fn read(&self, path: &VolumePath) -> Result<(Vec<u8>, String)> {
+        let path = self.root.resolve(path)?;
+        Place(&self.root.parent(&path)?, path.name()).read()
+    }
+
+    /// Opens a file, or a directory as a tar archive.
+    pub fn download(self, path: &VolumePath) -> Result<Download> {
+        let real = self.root.resolve(path)?;
+        let download = Download::of(Place(&self.root.parent(&real)?, real.name()), path.name())?;
+        Ok(self.serve(download))
+    }
+
+    /// Describes a path in the notation of `docker cp`.
+    pub fn look(&self, path: &str) -> Result<FileInfo> {
+        let parsed = VolumePath::parse(path)?;
+        if self.root.only.is_some()
+            && (parsed.is_root() || !path.ends_with(&*parsed.name().to_string_lossy()))
+        {
+            return self.root.resolve(&parsed).and(Err(FileError::Missing));
+        }
+        let files = Files::of_volume(&path_of(&self.root.directory))?;
+        let info = files.look(path)?;
+        match info.link_target.is_empty() {
+            true => self.root.resolve(&parsed)?,
+            false => self.root.resolve_parent(&parsed)?,
+        };
+        Ok(info)
+    }
+
+    /// Archives a path in the notation of `docker cp`, optionally under a new name.
+    pub fn archive(self, path: String, name: Option<String>) -> Result<Download> {
+        self.look(&path)?;
+        let files = Files::of_volume(&path_of(&self.root.directory))?;
+        Ok(self.serve(Download::new(None, move |output| match name {
+            Some(name) => Ok(files.pack_as(&path, &name, output)?),
+            None => Ok(files.pack(&path, output)?),
+        })))
+    }
+
+    /// Creates or replaces a file, completely or not at all.
+    pub fn save(
+        &self,
+        path: &VolumePath,
+        condition: &Condition,
+        data: impl Read,
+    ) -> Result<SavedFile> {
+        let path = &self.root.resolve(path)?;
+        self.check(path, condition)?;
+        let staging = self.stage(path)?;
+        let mut data =
+            BufReader::with_capacity(CHUNK_BYTES, self.volume.pace(data, &staging.directory));
+        io::copy(&mut data, &mut File::create_new(staging.item().path())?)?;
+        let directory = self.root.nearest(path)?;
+        inherit(staging.item(), Owner::of(&directory)?, &directory)?;
+        let version = match staging.item().read() {
+            Err(FileError::TooLarge) if !matches!(condition, Condition::Version(_)) => {
+                String::new()
+            }
+            read => read?.1,
+        };
+        let merge = Merge { existing: Existing::Replace, ..Merge::default() };
+        let outcome = self.commit(staging.item(), path, merge, || self.check(path, condition))?;
+        Ok(SavedFile { version, warnings: outcome.warnings })
+    }
+
+    /// Merges a complete tar archive into a directory, and returns warnings.
+    pub fn extract(
+        &self,
+        path: &VolumePath,
+        archive: impl Read,
+        owners: Owners,
+    ) -> Result<Vec<String>> {
+        let path = &self.root.resolve(path)?;
+        let staging = self.stage(path)?;
+        fs::create_dir(staging.item().path())?;
+        let archive = self.volume.pace(decompressed(archive)?, &staging.directory);
+        let whole = Unpacking { is_whole: true, ..Unpacking::default() };
+        let mut warnings =
+            Files::of_volume(&staging.path())?.unpack_with_warnings(ITEM, archive, whole)?;
+        syncfs(&staging.directory)?;
+        let top = staging.item().directory()?;
+        let names =
+            Vec::from_iter(fs::read_dir(path_of(&top))?.take(2).flatten().map(|it| it.file_name()));
+        let item = match (&self.root.only, &names[..]) {
+            (Some(_), [only]) => Place(&top, only),
+            _ => staging.item(),
+        };
+        let merge = Merge { existing: Existing::Replace, owners, ..Merge::default() };
+        warnings.extend(self.commit(item, path, merge, || Ok(()))?.warnings);
+        // The owners of new files were set after the first flush.
+        syncfs(&staging.directory)?;
+        Ok(warnings)
+    }
+
+    /// Copies a file or directory of a backup to the path `to`.
+    pub fn restore(
+        &self,
+        backup: &SavedFiles,
+        from: &VolumePath,
+        to: &VolumePath,
+        existing: Existing,
+    ) -> Result<RestoredFiles> {
+        let to = &self.root.resolve_parent(to)?;
+        let staging = self.stage(to)?;
+        let warnings = backup.extract(from, &staging, &self.volume)?;
+        syncfs(&staging.directory)?;
+        let outcome = RestoredFiles { warnings, ..RestoredFiles::default() };
+        self.commit(staging.item(), to, Merge { existing, outcome, ..Merge::default() }, || Ok(()))
+    }
+
+    /// Creates a directory and its missing parents.
+    pub fn create_directory(&self, path: &VolumePath) -> Result<()> {
+        let _lock = self.lock()?;
+        let path = self.root.resolve(path)?;
+        self.check(&path, &Condition::Absent)?;
+        create_directories(&self.root, &path).map(drop)
+    }
+
+    /// Renames a file or directory. The new path must not exist.
+    pub fn rename(&self, from: &VolumePath, to: &VolumePath) -> Result<()> {
+        let lock = self.lock()?;
+        let (from, to) = (self.removable(from, &lock)?, self.root.resolve_parent(to)?);
+        if to.0.starts_with(&from.0) && to != from {
+            return Err(FileError::Invalid("a directory cannot be moved into itself"));
+        }
+        let source = self.root.parent(&from)?;
+        let target = if_exists(self.root.parent(&to))?;
+        let target =
+            target.ok_or(FileError::Invalid("the destination directory does not exist"))?;
+        rename_new(Place(&source, from.name()), Place(&target, to.name()))?;
+        Ok(target.sync_all().and_then(|()| source.sync_all())?)
+    }
+
+    /// Deletes a file, a symbolic link itself, or a directory.
+    pub fn remove(&self, path: &VolumePath, is_recursive: bool) -> Result<()> {
+        let lock = self.lock()?;
+        let path = self.removable(path, &lock)?;
+        let parent = self.root.parent(&path)?;
+        let entry = Place(&parent, path.name()).path();
+        match (entry.symlink_metadata()?.is_dir(), is_recursive) {
+            (true, true) => fs::remove_dir_all(entry)?,
+            (true, false) => fs::remove_dir(entry)?,
+            (false, _) => fs::remove_file(entry)?,
+        }
+        Ok(parent.sync_all()?)
+    }
+
+    /// Sets the owner of a path. Symbolic links below it are changed, not followed.
+    pub fn set_owner(&self, path: &VolumePath, owner: Owner, is_recursive: bool) -> Result<()> {
+        let _lock = self.lock()?;
+        let path = self.root.resolve_parent(path)?;
+        let parent = self.root.parent(&path)?;
+        let top = Place(&parent, path.name());
+        owner.set(top).map_err(|error| match Errno::from_io_error(&error) {
+            Some(Errno::PERM | Errno::OPNOTSUPP) => FileError::Conflict(
+                "its disk or share does not allow that: set the owner in the mount options or on the server".to_owned(),
+            ),
+            _ => error.into(),
+        })?;
+        if is_recursive {
+            top.walk(DEPTH_MAX, &mut |place, _| Ok(if_exists(owner.set(place)).map(drop)?))?;
+        }
+        Ok(syncfs(parent)?)
+    }
+
+    /// Keeps the volume mounted during a download.
+    fn serve(self, download: Download) -> Download {
+        Download::new(download.length, move |output| download.write(&mut self.volume.watch(output)))
+    }
+
+    fn check(&self, path: &VolumePath, condition: &Condition) -> Result<()> {
+        let parent = if_exists(self.root.parent(path))?;
+        let place = parent.as_ref().map(|parent| Place(parent, path.name()));
+        let status = place.map(Place::status).transpose()?.flatten();
+        let changed = |how| Err(FileError::Changed(format!("it was {how} after you opened it")));
+        match (condition, place.zip(status)) {
+            (Condition::Version(_), None) => changed("deleted"),
+            (Condition::Absent, Some(_)) => Err(Errno::EXIST.into()),
+            (_, Some((_, status))) if !status.is_file() => Err(NOT_A_FILE),
+            (Condition::Version(expected), Some((place, _))) => match place.read() {
+                Ok((_, version)) if version == *expected => Ok(()),
+                Ok(_) | Err(FileError::TooLarge) => changed("changed"),
+                Err(error) => Err(error),
+            },
+            _ => Ok(()),
+        }
+    }
+
+    fn stage(&self, path: &VolumePath) -> Result<Staging> {
+        self.volume.check_writable()?;
+        Ok(Staging::near(&self.root.nearest(path)?, &self.root.directory, &self.volume.scratch())?)
+    }
+
+    fn commit(
+        &self,
+        item: Place<'_>,
+        path: &VolumePath,
+        mut merge: Merge,
+        check: impl FnOnce() -> Result<()>,
+    ) -> Result<RestoredFiles> {
+        if self.root.only.is_some() && item.file().is_err() {
+            return Err(FileError::Invalid(
+                "only one regular file can replace a single-file volume",
+            ));
+        }
+        let mut lock = self.lock()?;
+        let parent = match if_exists(self.root.parent(path))? {
+            Some(parent) => parent,
+            None => create_directories(&self.root, &path.parent().unwrap_or_default())?,
+        };
+        let place = Place(&parent, path.name());
+        merge.check(item, place, &path.0)?;
+        if merge.existing == Existing::Replace {
+            merge.mounted = self.mounts_at(place, &lock, Path::is_file)?;
+        }
+        if !merge.mounted.is_empty() {
+            // They must not read a file while its inode is rewritten.
+            self.volume.pause_users(&mut lock)?;
+        }
+        // A bind mount's inode also identifies its series of backups.
+        merge
+            .mounted
+            .extend(place.status()?.filter(|_| self.root.only.is_some()).as_ref().map(identity));
+        check()?;
+        merge.apply(item, place, &path.0)?;
+        Ok(merge.outcome)
+    }
+
+    fn lock(&self) -> Result<HeldVolume> {
+        let lock = self.volume.lock()?;
+        let top = |root: &Root| root.directory.metadata().map(|status| identity(&status)).ok();
+        match Root::open(&self.volume.path).is_ok_and(|now| top(&now) == top(&self.root)) {
+            true => Ok(lock),
+            false => Err(FileError::Conflict(
+                "the volume was moved, restored or removed meanwhile: try again".to_owned(),
+            )),
+        }
+    }
+
+    /// The wanted sources of running containers' mounts, at or below a place.
+    fn mounts_at(
+        &self,
+        place: Place<'_>,
+        lock: &HeldVolume,
+        is_wanted: fn(&Path) -> bool,
+    ) -> Result<BTreeSet<Identity>> {
+        let Some(top) = place.status()?.as_ref().map(identity) else { return Ok(BTreeSet::new()) };
+        let of = |path: &Path| path.metadata().ok().as_ref().map(identity);
+        let mut sources = self.volume.mount_sources(lock);
+        sources.retain(|it| is_wanted(it) && it.ancestors().any(|above| of(above) == Some(top)));
+        Ok(sources.iter().filter_map(|source| of(source)).collect())
+    }
+
+    /// Resolves a path that no mount depends on.
+    fn removable(&self, path: &VolumePath, lock: &HeldVolume) -> Result<VolumePath> {
+        let path = self.root.resolve_parent(path)?;
+        let is_mounted_file =
+            self.volume.mounted_file().is_some_and(|name| path.0 == Path::new(name));
+        if path.is_root() || self.root.only.is_some() || is_mounted_file {
+            return Err(FileError::Invalid("it is the volume itself"));
+        }
+        match self
+            .mounts_at(Place(&self.root.parent(&path)?, path.name()), lock, |_| true)?
+            .is_empty()
+        {
+            true => Ok(path),
+            false => Err(FileError::Conflict(
+                "a running container mounts it: stop the container first".to_owned(),
+            )),
+        }
+    }
+}
