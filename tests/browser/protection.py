@@ -23,6 +23,7 @@ COMPOSE = """services:
 volumes: {data: {}, thumbnails: {}}
 """
 STATUS = "**/api/bramble/protection"
+PHOTO = "/bramble/volumes/album_data/files/content?node=board1&path=/photo"
 STACK = "**/api/bramble/stacks/album"
 PLAN = {
     "Items": [{"Name": f"/{MARKUP}", "Node": "board1", "Action": "replicate", "Bytes": 1 << 30, "Size": 3 << 29}],
@@ -112,6 +113,8 @@ def look_read_only(ui: Dashboard) -> None:
             shows(viewer, "This session is read-only")
             for name in names:
                 expect(button(viewer, name)).to_be_disabled()
+        viewer.open("#/files/album_data")
+        shows(viewer, "Files are hidden")
 
 
 def unprotect(ui: Dashboard) -> None:
@@ -193,15 +196,30 @@ def back_up_off_site(ui: Dashboard) -> None:
     expect_refusal(ui, "Save and back up", "image name is malformed")
     ui.check("protection-offsite-setup")
     ui.dialog.get_by_label("Image with restic").fill("restic")
+    ui.api("PUT", PHOTO, b"pixels")
     ui.confirm("Save and back up")
     expect(card(ui, "Off-site backups")).to_contain_text("Up to date")
     ui.check("protection-offsite")
     assert (disk / "files/repository/config").exists()
     kept = ui.page.content() + ui.page.evaluate("JSON.stringify([localStorage, sessionStorage])") + " ".join(addresses)
     assert not [secret for secret in [key, "hunter2", "PRIVATE"] if secret in kept]
+    with ui.tab() as other:
+        restore_off_site_file(other)
     press(ui, "Turn off off-site backups")
     ui.confirm("Turn off")
     expect(card(ui, "Off-site backups")).to_contain_text("Not set up")
+
+
+def restore_off_site_file(ui: Dashboard) -> None:
+    ui.open("#/files/album_data")
+    ui.menu("Actions for photo", "Delete")
+    ui.confirm("Delete")
+    press(ui, "Backups")
+    press(ui, "Show off-site backups")
+    ui.dialog.get_by_role("link", name="Off-site").click()
+    ui.menu("Actions for photo", "Restore")
+    ui.confirm("Restore")
+    assert ui.request("GET", PHOTO) == (200, "pixels")
 
 
 def run(ui: Dashboard) -> None:

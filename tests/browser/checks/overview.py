@@ -112,7 +112,7 @@ def show_problems(ui: Dashboard) -> None:
         task = {"ContainerSpec": {"Image": "busybox", "Command": command}, "RestartPolicy": policy}
         ui.api("POST", "/services/create", {"Name": name, "TaskTemplate": task})
     problems = ui.page.get_by_role("region", name="Problems")
-    loop = problems.get_by_role("alert").filter(has_text="overview-loop is in a crash loop")
+    loop = problems.get_by_role("article").filter(has_text="overview-loop keeps crashing")
     expect(loop).to_contain_text("last exit code 3")
     expect(loop.get_by_role("link", name="View logs")).to_have_attribute("href", "#/services/overview-loop/logs")
     expect(ui.page.locator(".application", has_text="overview-loop")).to_contain_text("Crash loop")

@@ -2,10 +2,10 @@
 
 import { count, sentence, urlHost } from '../lib/format.js';
 import { cluster, connection, hasSnapshot, nodes, problems, refusal } from '../lib/live.js';
+import { conditions, toneOf } from '../lib/problems.js';
 import { protectionCaveat } from '../lib/protection.js';
 import { currentHash } from '../lib/router.js';
 import { DASHBOARD_PORT } from '../lib/session.js';
-import { byUrgency, openProblems, problemStatus } from '../lib/status.js';
 import { Button, html, Notice } from '../ui.js';
 
 /** @import {Status, View} from '../lib/types.js' */
@@ -15,8 +15,8 @@ export function clusterStatus() {
   if (connection.value === 'lost') return { tone: 'bad', label: 'Offline' };
   if (connection.value === 'connecting') return { tone: 'neutral', label: 'Connecting…' };
   if (!cluster().has_quorum) return { tone: 'bad', label: 'No quorum' };
-  const open = openProblems().map(problemStatus).sort(byUrgency);
-  if (open.length > 0) return { tone: open[0].tone, label: count(open.length, 'problem') };
+  const open = conditions();
+  if (open.length > 0) return { tone: toneOf(open[0]), label: count(open.length, 'problem') };
   if (problems().length > 0) return { tone: 'busy', label: 'Starting services' };
   return protectionCaveat() ?? { tone: 'good', label: 'No problems' };
 }
@@ -39,13 +39,15 @@ export function ConnectionBanner() {
   const text = [
     isLost
       ? `${sentence(refusal.value || 'this node is not responding')} Retrying.`
-      : 'This node reaches too few managers. Running tasks continue, but changes are blocked until more are online.',
+      : 'Check the power and network cables of the other nodes. Until more than half are online, running applications '
+        + 'continue, but nothing can be changed or moved.',
     hasSnapshot() && 'This page shows the last known state.',
     isLost && !refusal.value && 'If this lasts, reload the page: the certificate may have been renewed.',
     others.length > 0 && 'You can also sign in on another node.',
   ];
   return html`<div class="banner">
-    <${Notice} tone="bad" title=${isLost ? 'Connection lost' : 'No quorum'} actions=${others}>
+    <${Notice} tone="bad" title=${isLost ? 'Connection lost' : 'No quorum: too few nodes are online'}
+      actions=${others}>
       ${text.filter(Boolean).join(' ')}
     <//>
   </div>`;

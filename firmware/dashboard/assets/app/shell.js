@@ -23,10 +23,12 @@ import { ConnectionBanner, clusterStatus } from './connection.js';
  */
 const PAGES = [
   { id: 'overview', label: 'Overview', icon: 'layout-dashboard' },
+  { id: 'problems', parent: 'overview', load: () => import('../pages/problems.js') },
   { id: 'stacks', label: 'Stacks', icon: 'layers', load: () => import('../pages/stacks.js') },
   { id: 'services', parent: 'stacks', load: () => import('../pages/services.js') },
   { id: 'nodes', label: 'Nodes', icon: 'server', load: () => import('../pages/nodes.js') },
   { id: 'storage', label: 'Storage', icon: 'hard-drive', load: () => import('../pages/storage.js') },
+  { id: 'files', parent: 'storage', load: () => import('../pages/files.js') },
   { id: 'images', label: 'Images', icon: 'package', load: () => import('../pages/images.js') },
   { id: 'secrets', label: 'Secrets', icon: 'key-round', load: () => import('../pages/secrets.js') },
   { id: 'settings', label: 'Settings', icon: 'settings', load: () => import('../pages/settings.js') },
@@ -47,12 +49,12 @@ export function start() {
 
 /** @type {() => View} */
 function App() {
-  const { page, path } = route.value;
+  const { page, path, query } = route.value;
   const key = href(page, path[0] ?? '');
   useLayoutEffect(() => {
     scrollTo(0, 0);
     document.querySelector('main')?.focus({ preventScroll: true });
-  }, [key]);
+  }, [key, query.get('path')]);
   return html`
     <${Sidebar} />
     <main tabindex="-1">

@@ -1,7 +1,7 @@
 // Summarizes the state of an object as a label and a tone, the same way on every page.
 
 import { capitalize } from './format.js';
-import { node, problems, problemsOf, service, servicesOf, tasksOf } from './live.js';
+import { node, problemsOf, service, servicesOf, tasksOf } from './live.js';
 
 /** @import {Node, Problem, Service, Status, Task, Tone} from './types.js' */
 
@@ -17,11 +17,12 @@ const PROBLEM_STATUS = {
   task_failed: { tone: 'bad', label: 'Failed' },
 };
 
-/** A task's error field also reports the normal steps of a start: a pull, or a wait for another service. */
-const START_STEP = /^pulling .* %$|^waits for (its sidecar )?\S+ (to|whose) |has no subnet yet$/;
+/** A task's error field also reports the normal steps of a start. @type {(task: Task) => boolean} */
+const hasError = ({ error, wait }) => Boolean(error) && wait !== 'starting';
 
-/** @type {(task: Task) => boolean} */
-const hasError = ({ error }) => Boolean(error) && !START_STEP.test(error);
+/** Why a task failed. @type {(task: Task) => string} */
+export const failureOf = ({ is_plain_exit, exit_code, error, message }) =>
+  is_plain_exit ? `exit code ${exit_code}` : error || message;
 
 /** @type {(one: Status, other: Status) => number} */
 export const byUrgency = (one, other) => TONES.indexOf(one.tone) - TONES.indexOf(other.tone);
@@ -30,16 +31,13 @@ export const byUrgency = (one, other) => TONES.indexOf(one.tone) - TONES.indexOf
 const isOnLostNode = (task) => node(task.board)?.state === 'down';
 
 /** @type {(problem: Problem) => Status} */
-export function problemStatus({ kind, id, label }) {
+export function problemStatus({ kind, id, label, is_starting }) {
   if (kind !== 'degraded') return PROBLEM_STATUS[kind] ?? { tone: 'warning', label: capitalize(label) };
   const current = tasksOf(id).filter((it) => it.desired === 'running');
   const isStuck = current.some((it) => hasError(it) || isOnLostNode(it));
-  if (!isStuck) return { tone: 'busy', label: 'Starting' };
+  if (is_starting ?? !isStuck) return { tone: 'busy', label: 'Starting' };
   return service(id)?.running ? { tone: 'warning', label: 'Degraded' } : { tone: 'bad', label: 'Down' };
 }
-
-/** The problems, without services that are only starting. @type {() => Problem[]} */
-export const openProblems = () => problems().filter((it) => problemStatus(it).tone !== 'busy');
 
 /** @type {(service: Service) => Status} */
 export function serviceStatus({ id, is_stopped, update, mode, running, desired, schedule }) {

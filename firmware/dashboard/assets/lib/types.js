@@ -4,8 +4,23 @@
 /** @typedef {'good' | 'warning' | 'bad' | 'busy' | 'neutral'} Tone */
 /** @typedef {{tone: Tone, label: string}} Status */
 
-/** @typedef {{has_quorum: boolean, problems?: Problem[] | null, time_zone?: string}} Cluster */
-/** @typedef {{kind: string, label: string, object: string, id: string, name: string, text: string}} Problem */
+/** @typedef {{has_quorum: boolean, problems?: ?Problem[], conditions?: ?Condition[], time_zone?: string}} Cluster */
+/**
+ * What is wrong with one object.
+ * @typedef {{
+ *   kind: string, label: string, object: string, id: string, name: string, text: string, is_starting?: boolean,
+ * }} Problem
+ */
+/** @typedef {{kind: string, id: string, name: string, stack: string | null}} Subject */
+/** @typedef {{action: string, target: string, label: string}} Remedy */
+/**
+ * One cause with its consequences.
+ * @typedef {{
+ *   key: string, kind: string, severity: string, since?: number, title: string, cause: string, link: string,
+ *   detail?: string, task?: string | null, subject: Subject, remedies: Remedy[],
+ *   consequences: {key: string, subject: Subject, text: string}[],
+ * }} Condition
+ */
 /**
  * @typedef {{
  *   id: string, name: string, address: string, is_admitted: boolean, is_rejected?: boolean, model?: string,
@@ -32,7 +47,8 @@
 /**
  * @typedef {{
  *   id: string, name: string, stack: string | null, image: string, mode: string, running: number, desired: number,
- *   completed: number, ports: Port[], update: {state: string, message: string} | null, can_roll_back: boolean,
+ *   completed: number, ports: Port[], can_roll_back: boolean,
+ *   update: {state: string, message: string, failed_task?: string | null} | null,
  *   version?: number, stack_revision?: number | null, is_stopped?: boolean, schedule?: string | null,
  *   host_ports?: number[], urls?: string[], is_proxy?: boolean,
  * }} Service
@@ -42,7 +58,8 @@
  * @typedef {{
  *   id: string, service: string, name: string, slot: string, board: string | null, state: string, desired: string,
  *   since: number, message: string, error: string, exit_code: number | null, created: number, created_at: number,
- *   cause: string,
+ *   cause: string, wait?: 'starting' | 'blocked' | 'unplaceable' | null, is_plain_exit?: boolean,
+ *   is_failover?: boolean,
  * }} Task
  */
 

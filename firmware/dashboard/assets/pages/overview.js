@@ -2,8 +2,9 @@
 
 import { bytes, capitalize, count } from '../lib/format.js';
 import { nodes, readings, services, tasksOn } from '../lib/live.js';
+import { conditions } from '../lib/problems.js';
 import { href } from '../lib/router.js';
-import { nodeStatus, openProblems } from '../lib/status.js';
+import { nodeStatus } from '../lib/status.js';
 import { useSurvival } from '../ui/applications.js';
 import { Activity, Ago, Badge, Button, Card, html, NodeMeters, PageHeader } from '../ui.js';
 import { PendingNodes, Problems, Stat } from '../ui.js';
@@ -23,10 +24,11 @@ export default function Overview() {
   const updates = useOsUpdates(UPDATES_INTERVAL).data;
   return html`
     <${PageHeader} title="Overview" subtitle="${count(total, 'service')} on ${count(nodes().length, 'node')}">
+      ${total > 0 && html`<${Button} icon="refresh-cw" href="#/stacks?updates=1">Image updates<//>`}
       ${total > 0 && html`<${Button} changes kind="primary" icon="plus" href=${NEW_STACK}>New stack<//>`}
     <//>
     <${PendingNodes} />
-    <${Problems} problems=${openProblems()} />
+    <${Problems} problems=${conditions()} />
     <${OsOffer} updates=${updates} />
     ${total > 0 && html`<${ProtectionNotice} /><${Summary} />`}
     <div class="overview">

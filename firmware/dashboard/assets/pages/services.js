@@ -1,13 +1,16 @@
 // The page of one service.
 
 import { get, url } from '../lib/api.js';
-import { bytes, imageName, sentence } from '../lib/format.js';
-import { service as findService, node, tasksOf } from '../lib/live.js';
+import { bytes, imageName } from '../lib/format.js';
+import { service as findService } from '../lib/live.js';
+import { conditionsOf } from '../lib/problems.js';
 import { href } from '../lib/router.js';
 import { replicas, serviceStatus } from '../lib/status.js';
 import {
-  Activity, Ago, Button, Card, Empty, Facts, html, Links, Notice, PageHeader, Resource, Survival, Tabs, useResource,
+  Activity, Ago, Button, Card, Empty, Facts, html, Links, Notice, PageHeader, Problems, Resource, Survival, Tabs,
+  useResource,
 } from '../ui.js';
+import { VolumeLinks } from './files/volumes.js';
 import { ServiceActions } from './services/actions.js';
 import { CPU, MEMORY, UsageCharts } from './services/charts.js';
 import { Configuration } from './services/configuration.js';
@@ -18,26 +21,16 @@ import { Why } from './services/why.js';
 
 /** @import {Service, View} from '../lib/types.js' */
 
-const TABS = { overview: 'Overview', logs: 'Logs', terminal: 'Terminal', configuration: 'Configuration' };
+const TABS = {
+  overview: 'Overview', logs: 'Logs', files: 'Files', terminal: 'Terminal', configuration: 'Configuration',
+};
+/** A paused update is a problem, for as long as it matters. */
 const UPDATES = {
   updating: { tone: 'busy', title: 'Updating' },
-  paused: { tone: 'bad', title: 'The update is paused' },
   rollback_started: { tone: 'busy', title: 'Rolling back' },
-  rollback_paused: { tone: 'bad', title: 'The rollback is paused' },
   rollback_completed: { tone: 'neutral', title: 'The last update was rolled back' },
 };
 const STACKS = { label: 'Stacks', href: href('stacks') };
-
-/** @param {{service: Service}} props @returns {View} */
-function NextSteps({ service }) {
-  const current = tasksOf(service.id).filter((task) => task.desired === 'running');
-  const down = current.map((task) => node(task.board)).find((it) => it?.state === 'down');
-  return ['bad', 'warning'].includes(serviceStatus(service).tone) && html`<div class="row">
-    ${down && html`<${Button} small href=${href('nodes', down.id)}>View ${down.name}<//>`}
-    <${Button} small href=${href('services', service.name, 'logs')}>View logs<//>
-    ${service.stack && html`<${Button} small href=${href('stacks', service.stack, 'edit')}>Edit stack<//>`}
-  </div>`;
-}
 
 /** @param {{service: Service, details?: Record<string, any>}} props @returns {View} */
 function Overview({ service, details }) {
@@ -47,11 +40,13 @@ function Overview({ service, details }) {
     { ...MEMORY, detail: limit && `limit ${bytes(limit)} per task` },
   ];
   const update = UPDATES[service.update?.state ?? ''];
+  const problems = conditionsOf(({ id }) => id === service.id);
   return html`
-    ${update && html`<${Notice} ...${update}>${sentence(service.update?.message ?? '')}<//>`}
+    <${Problems} detailed problems=${problems} />
+    ${update && html`<${Notice} ...${update} />`}
     <div class="split">
       <${Card} title="Status">
-        <div class="column"><${Why} id=${service.id} /><${NextSteps} service=${service} /></div>
+        <div class="column"><${Why} id=${service.id} isExplained=${problems.length > 0} /></div>
       <//>
       <${Card} title="Details"><${Facts} items=${[
         ['Replicas', `${replicas(service)}${service.mode.startsWith('global') ? ', one per node' : ''}`],
@@ -79,6 +74,7 @@ function ServicePage({ service, tab }) {
     <${Tabs} label="Service" current=${tab} tabs=${tabs} />
     ${tab === 'overview' && html`<${Overview} service=${service} details=${details.data} />`}
     ${tab === 'logs' && html`<${ServiceLogs} services=${[service]} name=${service.name} />`}
+    ${tab === 'files' && html`<${VolumeLinks} services=${[service]} />`}
     ${tab === 'terminal' && html`<${TerminalTab} service=${service} />`}
     ${tab === 'configuration' && html`
       <${Resource} of=${details}>${(data) => html`<${Configuration} service=${service} details=${data} />`}<//>`}`;

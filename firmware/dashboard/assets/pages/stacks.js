@@ -15,7 +15,7 @@ await loadStyles('/pages/stacks.css');
 export default function Stacks({ path: [name, tab = 'overview'], query }) {
   if (!name && query.has('updates')) return html`<${AllUpdates} />`;
   if (!name) return query.has('new') ? html`<${NewStack} />` : html`<${StackList} />`;
-  if (tab !== 'edit') return html`<${StackPage} name=${name} tab=${tab} />`;
+  if (tab !== 'edit') return html`<${StackPage} name=${name} tab=${tab} rollsBack=${query.has('rollback')} />`;
   const revision = Number(query.get('revision'));
   return html`<${EditStack} key=${revision} name=${name} revision=${revision} />`;
 }

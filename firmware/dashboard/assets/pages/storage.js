@@ -15,7 +15,7 @@ import { ClusterBackup } from './storage/cluster.js';
 import { Disks } from './storage/disks.js';
 import { LostTable, RestoreAllButton, Restores } from './storage/lost.js';
 import {
-  backupsStoredIn, displayName, replicationOf, statusOf, usersOf, useStorage, volumeKey,
+  backupsStoredIn, displayName, findVolume, replicationOf, statusOf, usersOf, useStorage, volumeKey,
 } from './storage/model.js';
 import { Offsite } from './storage/offsite.js';
 import { PARENTS, VolumePage } from './storage/volume.js';
@@ -126,7 +126,14 @@ function Lists({ tab, controls }) {
 export default function StoragePage({ path: [key], query }) {
   const resource = useStorage();
   const [controls, dialog] = useControls(resource.data ?? { Volumes: [], Backups: [], Warnings: [] }, resource.reload);
-  const volume = controls.storage.Volumes.find(({ ID, NodeID, Name }) => [ID, `${NodeID}:${Name}`].includes(key));
+  const volume = findVolume(controls.storage.Volumes, key);
+  useEffect(() => {
+    if (!volume || !query.has('restore')) return;
+    navigate(href('storage', key), { replace: true });
+    const { restore, offsite } = volumeActions(volume, controls);
+    const newest = offsite || restore;
+    if (newest) newest.onSelect();
+  }, [Boolean(volume), query.has('restore')]);
   const wasShown = useRef(false);
   useEffect(() => {
     wasShown.current ||= volume !== undefined;

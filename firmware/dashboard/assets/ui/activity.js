@@ -3,8 +3,9 @@
 import { groupBy } from '../lib/format.js';
 import { node, nodes, taskHistory, taskName } from '../lib/live.js';
 import { href } from '../lib/router.js';
+import { failureOf } from '../lib/status.js';
 import { Ago, Empty } from './feedback.js';
-import { html } from './html.js';
+import { html, withCode } from './html.js';
 
 /** @import {Task, Tone, View} from '../lib/types.js' */
 /** @typedef {{at: number, subject: string, link: string, text: string, tone: Tone, nodeId: string | null}} Entry */
@@ -18,7 +19,7 @@ function describeStart(task, previous) {
   const origin = node(previous?.board);
   if (origin && origin.id !== task.board && task.cause !== 'updated') {
     const reason = {
-      moved: origin.state === 'down' ? 'is unreachable' : 'became unavailable',
+      moved: task.is_failover && (origin.state === 'down' ? 'is unreachable' : 'was unreachable'),
       balanced: 'had a higher load',
     }[task.cause];
     return `moved from ${origin.name} to ${place}${reason ? `: ${origin.name} ${reason}` : ''}`;
@@ -33,8 +34,7 @@ function entryOf(task, previous) {
   if (!['failed', 'rejected'].includes(task.state)) {
     return { ...shared, at: task.created_at, text: describeStart(task, previous), tone: 'neutral' };
   }
-  const cause = (task.error || task.message).replace(/^task: /, '');
-  return { ...shared, at: task.since, text: `failed: ${cause}`, tone: 'bad' };
+  return { ...shared, at: task.since, text: `failed: ${failureOf(task)}`, tone: 'bad' };
 }
 
 /** @type {() => Entry[]} */
@@ -58,7 +58,7 @@ export function Activity({ serviceIds, nodeId, limit = 8 }) {
   const distinct = [...groupBy(entries, (it) => `${it.subject} ${it.text}`)].slice(0, limit);
   return html`<ol class="activity">
     ${distinct.map(([key, [{ at, subject, link, text, tone }, ...earlier]]) => html`<li key=${key} class=${tone}>
-      <p><a href=${link}>${subject}</a> ${text}</p>
+      <p><a href=${link}>${subject}</a> ${withCode(text)}</p>
       <p class="muted small"><${Ago} time=${at} />${tone === 'bad' && earlier.length > 0 && ' · repeatedly'}</p>
     </li>`)}
   </ol>`;

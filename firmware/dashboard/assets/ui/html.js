@@ -21,6 +21,10 @@ export const TONE_ICONS = {
 /** @type {(...names: unknown[]) => string} */
 export const classes = (...names) => names.filter(Boolean).join(' ');
 
+/** Renders the spans in backticks of a server's message as code. @type {(message: string) => View} */
+export const withCode = (message) =>
+  message.split(/`([^`]+)`/).map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
+
 /** A decorative icon from vendor/lucide.js. @type {(props: {name: string}) => View} */
 export function Icon({ name }) {
   if (!icons[name]) console.error(`unknown icon: ${name}`);

@@ -1,8 +1,7 @@
 // The simulated effects of draining or losing a node.
 
 import { bytes, dateTime, sentence } from '../../lib/format.js';
-import { Badge, html, Notice, Table } from '../../ui.js';
-import { withCode } from '../services/why.js';
+import { Badge, html, Notice, Table, withCode } from '../../ui.js';
 
 /** @import {View} from '../../lib/types.js' */
 

@@ -2,6 +2,7 @@
 
 import { count } from '../../lib/format.js';
 import { nodes, readings, taskName, tasksOn } from '../../lib/live.js';
+import { conditionsOf } from '../../lib/problems.js';
 import { href } from '../../lib/router.js';
 import { byUrgency, nodeStatus, taskStatus } from '../../lib/status.js';
 import {
@@ -46,7 +47,8 @@ function NodeCard({ node }) {
         </div>`}
       ${node.role === 'witness' && html`<p class="muted">A witness only votes. It runs no tasks.</p>`}
       ${node.state === 'ready'
-        ? node.problems && html`<p class="small text-warning verbatim">${node.problems}</p>`
+        ? conditionsOf(({ id }) => id === node.id).map(({ key, title }) => html`
+          <a class="small text-warning" href=${href('problems', key)}>${title}</a>`)
         : html`<p class="muted">Stopped responding <${Ago} time=${node.since} />.</p>`}
       ${node.state === 'down' && html`<div class="row">
         <${Button} href=${href('nodes', node.id, 'replace')}>Replace node<//>

@@ -1,11 +1,14 @@
 // The page of one node.
 
 import { get, url } from '../../lib/api.js';
-import { bytes, count, duration, sentence } from '../../lib/format.js';
+import { bytes, count, duration } from '../../lib/format.js';
 import { readings, taskName, tasksOn } from '../../lib/live.js';
+import { conditionsOf } from '../../lib/problems.js';
 import { href } from '../../lib/router.js';
 import { nodeStatus } from '../../lib/status.js';
-import { Ago, Button, Card, Empty, Facts, html, Notice, PageHeader, Table, Tabs, Tag, useResource } from '../../ui.js';
+import {
+  Ago, Button, Card, Empty, Facts, html, Notice, PageHeader, Problems, Table, Tabs, Tag, useResource,
+} from '../../ui.js';
 import { CPU, MEMORY, UsageCharts } from '../services/charts.js';
 import { TaskState } from '../services/tasks.js';
 import { Why } from '../services/why.js';
@@ -59,10 +62,8 @@ function Details({ node, isAppliance }) {
 function Warnings({ node }) {
   const replace = html`<${Button} href=${href('nodes', node.id, 'replace')}>Replace node<//>`;
   return html`
-    ${node.state === 'down' && html`<${Notice} tone="bad" title=${`${node.name} is down`} actions=${replace}>
-      It stopped responding <${Ago} time=${node.since} />. Check its power and its network connection.
-    <//>`}
-    ${node.problems && html`<${Notice} tone="warning" title="Health warnings">${sentence(node.problems)}<//>`}
+    <${Problems} detailed problems=${conditionsOf(({ id }) => id === node.id)} except="remove_node" />
+    ${node.state === 'down' && html`<${Notice} actions=${replace}>If it cannot be repaired, replace it.<//>`}
     ${node.role === 'witness' && html`<${Notice} title="This node is a witness">
       It votes so that either of two nodes can take over. It runs no tasks, and its log is only on its own machine.
     <//>`}`;
@@ -88,7 +89,9 @@ export function NodePage({ node, tab }) {
     ${current === 'logs' ? html`<${NodeLogs} node=${node} />` : html`
       ${isUp && html`<${Charts} node=${node} />`}
       <div class="split">
-        <${Card} title="Status"><div class="column"><${Why} id=${node.id} /></div><//>
+        <${Card} title="Status">
+          <div class="column"><${Why} id=${node.id} isExplained=${node.state === 'down'} /></div>
+        <//>
         <${Details} node=${node} isAppliance=${system.data?.is_appliance} />
       </div>
       ${node.role !== 'witness' && html`<${Card} title="Tasks" flush>

@@ -61,7 +61,7 @@ function ImageDialog({ service, onClose }) {
 }
 
 /** @param {Service} service @returns {Promise<void>} */
-async function restart(service) {
+export async function restart(service) {
   const isDone = await confirm({
     title: `Restart ${service.name}?`,
     message: 'Its containers are replaced. Volumes are kept, and files written outside them are lost.',
@@ -73,7 +73,7 @@ async function restart(service) {
 }
 
 /** @param {Service} service @returns {Promise<void>} */
-async function rollBack(service) {
+export async function rollBack(service) {
   const { Spec, PreviousSpec, Version } = await readService(service.id);
   if (!PreviousSpec) throw new Error(`${service.name} has no previous version`);
   const image = imageName(PreviousSpec.TaskTemplate.ContainerSpec.Image);

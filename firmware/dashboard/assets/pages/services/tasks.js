@@ -4,8 +4,9 @@ import { get, url } from '../../lib/api.js';
 import { node, taskName, tasksOf } from '../../lib/live.js';
 import { href } from '../../lib/router.js';
 import { taskStatus } from '../../lib/status.js';
-import { Ago, Badge, Button, Card, Dialog, Empty, html, Resource, Table, useResource, useState } from '../../ui.js';
-import { withCode } from './why.js';
+import {
+  Ago, Badge, Button, Card, Dialog, Empty, html, Resource, Table, useResource, useState, withCode,
+} from '../../ui.js';
 
 /** @import {Service, Task, View} from '../../lib/types.js' */
 
@@ -114,7 +115,7 @@ export function Exits({ service }) {
   /** @param {Task} task @returns {string} */
   const outcome = (task) => CAUSES[all.find((it) => it.slot === task.slot && it.created > task.created)?.cause ?? ''];
   /** @param {Task} task @returns {Task} */
-  const withoutExitCode = (task) => (/non-zero exit \(\d+\)$/.test(task.error) ? { ...task, error: '' } : task);
+  const withoutExitCode = (task) => (task.is_plain_exit ? { ...task, error: '' } : task);
   const columns = [
     { title: 'Task', cell: (task) => html`<span title=${task.id}>${taskName(task)}</span>` },
     { title: 'Node', wide: true, cell: (task) => html`<${NodeLink} id=${task.board} />` },

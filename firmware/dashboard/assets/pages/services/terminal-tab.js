@@ -1,6 +1,7 @@
 // Selects a task, and loads the terminal when a shell is opened.
 
 import { node, taskName, tasksOf } from '../../lib/live.js';
+import { href } from '../../lib/router.js';
 import { Button, Card, Empty, html, Resource, SelectField, useModule, useState } from '../../ui.js';
 
 /** @import {Service, Task, View} from '../../lib/types.js' */
@@ -25,7 +26,8 @@ export function TerminalTab({ service }) {
   return html`<${Card} title=${opened ? `Shell in ${taskName(opened.task)}` : 'Shell'} actions=${actions}>
     ${opened
       ? html`<div class="column"><${LazyTerminal} key=${opened.key} task=${opened.task} /></div>`
-      : html`<${Empty} icon="terminal" title=${task ? 'Run commands in a container' : 'No running task'}>
+      : html`<${Empty} icon="terminal" title=${task ? 'Run commands in a container' : 'No running task'}
+        actions=${!task && html`<${Button} href=${href('services', service.name, 'files')}>Edit its files<//>`}>
         A shell needs a running task whose image has /bin/sh. Changes outside volumes are lost when the task restarts.
       <//>`}
   <//>`;

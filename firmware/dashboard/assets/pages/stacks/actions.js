@@ -47,6 +47,21 @@ export async function startStack(name) {
 
 /**
  * @param {string} name
+ * @returns {Promise<void>}
+ */
+export async function restartStack(name) {
+  const isDone = await confirm({
+    title: `Restart ${name}?`,
+    message: 'Its containers are replaced. Volumes are kept, and files written outside them are lost.',
+    action: 'Restart',
+    danger: false,
+    run: () => post(url`/bramble/stacks/${name}/restart`),
+  });
+  if (isDone) toast(`Restarting ${name}`);
+}
+
+/**
+ * @param {string} name
  * @param {string} [reason] Precedes the message.
  * @returns {Promise<void>}
  */

@@ -164,6 +164,7 @@ export function StackBackups({ name }) {
     <${Button} icon="search" onClick=${() => open(LocationDialog, { location, onChange: setLocation })}>
       Search a location
     <//>
+    ${name && html`<${Button} changes icon="folder" href=${href('stacks', name, 'files')}>Get a file back<//>`}
     ${name && html`<${Button} changes icon="archive" onClick=${() => open(BackUpDialog, { name, reload: list.reload })}>
       Back up now
     <//>`}`;

@@ -1,5 +1,7 @@
 // Converts between the bytes of a file and the text in the editor. Files that are not edited keep their bytes.
 
+import { groupBy } from '../../lib/format.js';
+
 /**
  * @typedef {object} Decoded
  * @property {'UTF-8' | 'UTF-16' | 'legacy' | 'binary'} encoding
@@ -38,6 +40,33 @@ export function decode(bytes) {
  */
 export function encode(text, original) {
   return new TextEncoder().encode((original?.hasBom ? '\ufeff' : '') + text.replace(/\n/g, original?.newline ?? '\n'));
+}
+
+/**
+ * Encodes text with the original's encoding and byte order mark. Each unchanged line keeps its own line ending.
+ * @param {string} text
+ * @param {Uint8Array} original
+ * @returns {Uint8Array}
+ */
+export function encodeLike(text, original) {
+  const label = decode(original).encoding === 'legacy' ? 'windows-1252' : (utf16Label(original) ?? 'utf-8');
+  const decoder = new TextDecoder(label, { ignoreBOM: true });
+  const before = decoder.decode(original);
+  const bom = before.startsWith('\ufeff') ? '\ufeff' : '';
+  const lines = [...before.slice(bom.length).matchAll(/([^\r\n]*)(\r\n?|\n)/gy)];
+  const usual = lines[0]?.[2] ?? '\n';
+  const known = groupBy(lines.reverse(), ([, line]) => line);
+  const after = bom + text.replace(/([^\n]*)\n/gy, (_, line) => line + (known.get(line)?.pop()?.[2] ?? usual));
+  if (label === 'utf-8') return new TextEncoder().encode(after);
+  if (label === 'windows-1252') {
+    const alphabet = decoder.decode(Uint8Array.from({ length: 256 }, (_, byte) => byte));
+    const foreign = [...after].find((character) => !alphabet.includes(character));
+    if (foreign) throw new Error(`this file is not UTF-8, and Windows-1252 cannot store \`${foreign}\``);
+    return Uint8Array.from(after, (character) => alphabet.indexOf(character));
+  }
+  const units = new DataView(new ArrayBuffer(2 * after.length));
+  for (let at = 0; at < after.length; at++) units.setUint16(2 * at, after.charCodeAt(at), label === 'utf-16le');
+  return new Uint8Array(units.buffer);
 }
 
 /**

@@ -1,10 +1,12 @@
 // The stored revisions of a stack.
 
+import { mayChange } from '../../lib/access.js';
 import { get, url } from '../../lib/api.js';
 import { capitalize, imageName, shortId } from '../../lib/format.js';
 import { href } from '../../lib/router.js';
 import { Ago, Button, Card, Dialog, Empty, Facts, html, Resource, Table, Tag } from '../../ui.js';
 import { useResource, useState } from '../../ui.js';
+import { describeEdit } from './changes.js';
 import { fromSources } from './draft.js';
 import { revisionOf } from './progress.js';
 import { Workspace } from './workspace.js';
@@ -22,6 +24,11 @@ import { Workspace } from './workspace.js';
 export function History({ name, onRollBack }) {
   const current = revisionOf(name);
   const history = useResource((signal) => get(url`/bramble/stacks/${name}/history`, { signal }), [current]);
+  const stored = mayChange() ? history.data : undefined;
+  const edits = useResource((signal) => loadEdits(name, stored ?? [], signal), [stored]).data;
+  /** @type {(row: Revision) => string} */
+  const change = (row) => summarize(row, history.data.find((it) => it.Revision === row.Revision - 1))
+    || edits?.get(row.Revision) || 'Changed settings or files';
   const [viewed, setViewed] = useState(0);
   /** @type {(row: Revision) => View} */
   const actions = ({ Revision: revision, Size }) => Size > 0 && html`
@@ -34,7 +41,7 @@ export function History({ name, onRollBack }) {
   const columns = [
     { title: 'Revision', cell: title },
     { title: 'Deployed', cell: (row) => html`<${Ago} time=${row.CreatedAt} />` },
-    { title: 'Change', cell: (row) => summarize(row, history.data.find((it) => it.Revision === row.Revision - 1)) },
+    { title: 'Change', cell: change },
     { title: 'Outcome', cell: (row) => [capitalize(row.Outcome ?? 'unknown'), row.Error].filter(Boolean).join(': ') },
     { title: 'Actions', actions: true, cell: actions },
   ];
@@ -77,6 +84,24 @@ export function RevisionDialog({ name, revision, onClose }) {
 }
 
 /**
+ * @param {string} name
+ * @param {Revision[]} revisions Oldest first.
+ * @param {AbortSignal} signal
+ * @returns {Promise<Map<number, string>>} What each revision changed in the stack's files.
+ */
+async function loadEdits(name, revisions, signal) {
+  const edits = new Map();
+  let previous;
+  for (const { Revision: revision, Size } of revisions) {
+    const options = { query: { revision }, signal };
+    const draft = Size > 0 && fromSources(await get(url`/bramble/stacks/${name}/export`, options));
+    if (previous && draft) edits.set(revision, describeEdit(previous, draft));
+    previous = draft;
+  }
+  return edits;
+}
+
+/**
  * @param {Revision} revision
  * @param {Revision} [previous]
  * @returns {string}
@@ -92,5 +117,5 @@ function summarize({ Revision: number, Restores, Size, Images }, previous) {
     const digest = imageName(before) === imageName(after) && after.split('@')[1];
     return `Updated ${service} to ${imageName(after)}${digest ? ` (${shortId(digest)})` : ''}`;
   });
-  return changes.join(' · ') || 'Changed settings or files';
+  return changes.join(' · ');
 }

@@ -80,7 +80,7 @@ function DifferenceRow({ Field, Old, New }) {
   const show = (value) => value.replace(/(sha256:[0-9a-f]{12})[0-9a-f]{52}/g, '$1') || html`<em>not set</em>`;
   const [before, after] = Field === 'volumes' ? [ownMounts(Old, New), ownMounts(New, Old)] : [Old, New];
   return html`<div class="stack-difference mono small">
-    <span>${Field}</span>
+    <span>${Field.match(/[^._]*[._]?/g)?.map((part) => html`${part}<wbr />`)}</span>
     <span><span class="muted">${show(before)}</span> → ${show(after)}</span>
   </div>`;
 }

@@ -2,7 +2,8 @@
 
 import { isCurrent, now, problemsOf, servicesOf, stacks, tasksOf } from '../../lib/live.js';
 import { href, navigate } from '../../lib/router.js';
-import { Button, Card, html, Notice, Progress, signal, useEffect, useState } from '../../ui.js';
+import { failureOf } from '../../lib/status.js';
+import { Button, Card, html, Notice, Progress, signal, useEffect, useState, withCode } from '../../ui.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
@@ -93,7 +94,7 @@ export function RolloutProgress({ rollout, onRollBack }) {
   }, [current]);
   const outcome = settled === current ? current : 'busy';
   const details = (outcome === 'failed' ? failed : open).map((step) => html`
-    <p key=${step.name}><strong>${step.name}</strong>: ${step.detail}</p>`);
+    <p key=${step.name}><strong>${step.name}</strong>: ${withCode(step.detail ?? '')}</p>`);
   const dismiss = html`<${Button} small kind="ghost" icon="x" label="Dismiss" onClick=${dismissRollout} />`;
   if (outcome === 'done') {
     return html`<${Notice} tone="good" title=${`${label} complete`} actions=${dismiss}>All services are ready.<//>`;
@@ -125,23 +126,23 @@ function isReverted(service) {
  * @returns {{state: 'busy' | 'failed' | 'done', detail?: string}}
  */
 function stepOf(service, { since, reverted }) {
-  const { state = '', message = '' } = service.update ?? {};
+  const { state = '', message = '', failed_task } = service.update ?? {};
   const tasks = tasksOf(service.id);
   const problems = problemsOf(service.id);
   const failures = tasks.filter((task) => task.created_at >= since && ['failed', 'rejected'].includes(task.state));
   const isUpdating = state === 'updating';
   if (isUpdating) reverted.delete(service.id);
-  const blamed = tasks.find((task) => message.includes(task.id));
-  const cause = failures[0]?.error || blamed?.error || message.replace(/^update paused due to /, '');
-  if (state.endsWith('paused')) return { state: 'failed', detail: `the update is paused: ${cause}` };
+  const blamed = failures[0] ?? tasks.find((task) => task.id === failed_task);
+  const cause = blamed ? failureOf(blamed) : 'a new container failed';
+  if (state.endsWith('paused') && problems.length > 0) return { state: 'failed', detail: `update paused: ${cause}` };
   if (isReverted(service) && !reverted.has(service.id)) return { state: 'failed', detail: `rolled back: ${cause}` };
   const fatal = problems.find((problem) => FATAL_PROBLEMS.includes(problem.kind));
-  if (fatal && !isUpdating) return { state: 'failed', detail: fatal.text };
+  if (fatal && !isUpdating) return { state: 'failed', detail: blamed ? cause : fatal.label };
   const isJobRunning = service.mode.endsWith('job') && service.desired > 0;
   if (!isUpdating && !isJobRunning && !problems.some((it) => it.kind === 'degraded')) return { state: 'done' };
   if (failures.length >= MAX_FAILURES) return { state: 'failed', detail: cause };
   const waiting = tasks.find((task) => task.desired === 'running' && !['running', 'complete'].includes(task.state));
-  const isUnplaceable = waiting?.state === 'pending' && waiting.error && !waiting.error.startsWith('waits for ');
+  const isUnplaceable = waiting?.wait === 'unplaceable';
   const detail = waiting?.error || waiting?.message || (isUpdating ? message : 'starting');
   return { state: isUnplaceable ? 'failed' : 'busy', detail };
 }

@@ -1,19 +1,18 @@
 // The first tab of a stack: the causes of failures, its services and its volumes.
 
-import { get, request, url } from '../../lib/api.js';
+import { get, url } from '../../lib/api.js';
 import { imageName } from '../../lib/format.js';
-import { node, problemsOf, servicesOf, tasksOf } from '../../lib/live.js';
+import { node, servicesOf, tasksOf } from '../../lib/live.js';
+import { conditionsOf } from '../../lib/problems.js';
 import { protectionOf } from '../../lib/protection.js';
 import { href } from '../../lib/router.js';
 import { replicas, serviceStatus } from '../../lib/status.js';
-import { Activity, Badge, Button, Card, Empty, html, Links, Notice, Resource, Survival, Table } from '../../ui.js';
-import { useEffect, useRef, useResource } from '../../ui.js';
-import { parseAnsi } from '../services/ansi.js';
-import { DOCKER_QUERY, dockerEntries } from '../services/log-buffer.js';
+import { Activity, Badge, Card, Empty, html, Links, Notice, Problems, Resource, Survival, Table } from '../../ui.js';
+import { useEffect, useRef, useResource, withCode } from '../../ui.js';
 import { BackupAge, ReplicationState, Size } from '../storage/cells.js';
 import { displayName, statusOf, volumeKey } from '../storage/model.js';
 import { volumesOf } from './actions.js';
-import { lacksFiles, revisionOf } from './progress.js';
+import { lacksFiles, rolloutOf } from './progress.js';
 import { Protection } from './protection.js';
 
 /**
@@ -21,25 +20,16 @@ import { Protection } from './protection.js';
  * @typedef {import('../../lib/types.js').Service} Service
  */
 
-/** Each explanation takes two requests, and a browser has six connections. */
-const MAX_EXPLAINED = 3;
-
 /**
- * @param {{name: string, onRollBack?: () => Promise<void>}} props
+ * @param {{name: string}} props
  * @returns {View}
  */
-export function Summary({ name, onRollBack }) {
+export function Summary({ name }) {
   const services = servicesOf(name);
-  const failing = services.filter(needsAttention).slice(0, MAX_EXPLAINED);
-  // A rollback does not help a service that only waits for its node.
-  const hasFailed = failing.some((service) => problemsOf(service.id).some((problem) => problem.kind !== 'degraded'));
-  const rollBack = onRollBack && hasFailed && revisionOf(name) > 1
-    && html`<${Button} changes small icon="undo-2" onClick=${() => onRollBack()}>Roll back<//>`;
-  const isRunning = failing.length === 0 && services.some((service) => service.running > 0);
+  const problems = conditionsOf((it) => it.stack === name || (it.kind === 'stack' && it.name === name));
+  const isRunning = problems.every((it) => it.severity !== 'critical') && services.some((it) => it.running > 0);
   return html`
-    ${failing.length > 0 && html`<${Card} title="Needs attention" actions=${rollBack}><div class="column">
-      ${failing.map((service) => html`<${Cause} key=${service.id} service=${service} />`)}
-    </div><//>`}
+    <${Problems} detailed problems=${problems} except=${rolloutOf(name) && 'rollback_stack'} />
     ${lacksFiles(name) && html`<${Notice} title="The cluster does not have this stack's files">
       It was deployed by <code>docker stack deploy</code> or an earlier release. Choose Edit and add its Compose file
       ${' '}to manage it here, with history and rollback.
@@ -92,47 +82,6 @@ function useRefreshed(load, version) {
 }
 
 /**
- * A service that is only starting does not.
- * @param {Service} service
- * @returns {boolean}
- */
-function needsAttention(service) {
-  return problemsOf(service.id).length > 0 && serviceStatus(service).tone !== 'busy';
-}
-
-/**
- * @param {{service: Service}} props
- * @returns {View}
- */
-function Cause({ service }) {
-  const query = { of: service.name };
-  const why = useResource((signal) => get('/bramble/why', { query, signal }), [], { interval: 3000 });
-  const exited = tasksOf(service.id).filter((task) => ['failed', 'complete'].includes(task.state));
-  const last = exited.sort((one, other) => other.created - one.created)[0]?.id;
-  const log = useRefreshed(async (signal) => (last ? lastLines(last, signal) : ''), last);
-  return html`<div class="column">
-    <${Resource} of=${why}>${({ answer, facts }) => html`<div>
-      <p class="strong">${answer}</p>
-      ${facts.slice(0, 4).map((fact) => html`<p class="muted">${fact.about} ${fact.text}</p>`)}
-    </div>`}<//>
-    ${log.data && html`<pre class="stack-last-lines">${log.data}</pre>`}
-    <a href=${href('services', service.name, 'logs')}>Full output of ${service.name}</a>
-  </div>`;
-}
-
-/**
- * @param {string} task
- * @param {AbortSignal} signal
- * @returns {Promise<string>}
- */
-async function lastLines(task, signal) {
-  const response = await request(url`/tasks/${task}/logs`, { query: { ...DOCKER_QUERY, tail: 10 }, signal });
-  const lines = [];
-  for await (const { raw } of dockerEntries(response)) lines.push(parseAnsi(raw).map((span) => span.text).join(''));
-  return lines.map((line) => line.trimEnd()).join('\n');
-}
-
-/**
  * @param {{name: string}} props
  * @returns {View}
  */
@@ -152,7 +101,9 @@ function Volumes({ name }) {
   ];
   const empty = html`<${Empty} title="No volumes">Files that its containers write are lost when they restart.<//>`;
   return html`
-    ${skipped.data?.map((text) => html`<${Notice} tone="warning" title="Some files were not delivered">${text}<//>`)}
+    ${skipped.data?.map((text) => html`<${Notice} tone="warning" title="Some files were not delivered">
+      ${withCode(text)} <a href=${href('stacks', name, 'files')}>Edit the files in the volume</a>
+    <//>`)}
     <${Card} flush title="Volumes"><${Resource} of=${volumes}>${(rows) => html`
       <${Table} label="Volumes" rows=${rows} rowKey=${volumeKey} columns=${columns} empty=${empty} />`}<//><//>`;
 }

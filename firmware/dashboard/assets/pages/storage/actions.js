@@ -2,11 +2,13 @@
 
 import { del, download, post, url } from '../../lib/api.js';
 import { bytes, count, dateTime } from '../../lib/format.js';
+import { href, navigate } from '../../lib/router.js';
 import { confirm, html, toast, useState } from '../../ui.js';
 import {
-  backupsStoredIn, displayName, isBind, nodeOptions, replicationOf, requireUnchanged, usersOf,
+  backupsStoredIn, displayName, isBind, nodeOptions, replicationOf, requireUnchanged, usersOf, volumeKey,
 } from './model.js';
 import { MoveDialog, PromoteDialog, ReplicateDialog } from './placement.js';
+import { runStreamed } from './progress.js';
 import { RestoreDialog } from './restore.js';
 import { ScheduleDialog } from './schedule.js';
 
@@ -37,7 +39,7 @@ export function useControls(storage, reload) {
 }
 
 /** @type {(volume: Volume) => Promise<void>} */
-async function backUp({ Name, NodeID }) {
+export async function backUp({ Name, NodeID }) {
   toast(`Backing up ${Name}`, 'busy');
   const backup = await post(url`/bramble/volumes/${Name}/backups`, undefined, { query: { node: NodeID } });
   toast(`Backed up ${Name} (${bytes(backup.Bytes)})`);
@@ -90,6 +92,18 @@ function discard(volume) {
   });
 }
 
+/** @type {(volume: Volume) => Promise<boolean>} */
+function restoreOffsite(volume) {
+  return confirm({
+    title: `Restore ${displayName(volume)} from off-site?`,
+    message: 'Its services start on the restored data. If the original returns, it is kept but no longer used.',
+    losses: [`Changes since ${dateTime(volume.SurvivingBackup?.CreatedAt ?? '')}`],
+    action: 'Restore',
+    run: () => requireUnchanged(volume).then(() =>
+      runStreamed('/bramble/offsite/restore', { body: { Volumes: [volume.Name] } }, (it) => it && toast(it, 'busy'))),
+  });
+}
+
 /** @type {(volume: Volume, storage: Storage) => Volume[]} */
 const namesakes = (volume, storage) =>
   storage.Volumes.filter((other) => other !== volume && other.Name === volume.Name);
@@ -136,11 +150,15 @@ export function volumeActions(volume, { storage, open, reload }) {
   const canPromote = NeedsRestore && (copies ?? []).some((copy) => copy.IsReachable);
   const canRemove = !isBind(volume) && (IsAvailable || (volume.Status === 'superseded' && copies !== undefined));
   return {
+    files: IsAvailable
+      && { label: 'Files', icon: 'folder', onSelect: () => navigate(href('files', volumeKey(volume))) },
     backUp: isReady && Schedule !== null && task('Back up now', 'archive', backUp),
     schedule: isReady && isUsed && Schedule?.Service !== null
       && dialog(Schedule ? 'Change schedule' : 'Schedule backups', 'calendar-clock', ScheduleDialog),
     download: IsAvailable && task('Download', 'download', downloadArchive),
     restore: (isReady || NeedsRestore) && dialog('Restore', 'archive-restore', RestoreDialog),
+    offsite: NeedsRestore && volume.SurvivingBackup?.Kind === 'offsite'
+      && task('Restore from off-site', 'archive-restore', restoreOffsite),
     move: isMovable && nodeOptions(volume.NodeID).length > 0 && dialog('Move to node', 'arrow-right-left', MoveDialog),
     replicate: canReplicate && dialog(copies ? 'Grow' : 'Replicate', 'copy', ReplicateDialog),
     stopReplicating: isReady && copies !== undefined && task('Stop replicating', 'copy-minus', stopReplicating),

@@ -3,6 +3,7 @@
 import { download, url } from '../../lib/api.js';
 import { bytes, dateTime } from '../../lib/format.js';
 import { Ago, Button, Empty, html, Menu, Table, Tag, useState } from '../../ui.js';
+import { linkTo, sourceOf } from '../files/place.js';
 import { volumeActions } from './actions.js';
 import { backupKey, backupLocation, isDumpBackup } from './model.js';
 import { RestoreCopyDialog, RestoreDialog } from './restore.js';
@@ -23,6 +24,8 @@ function BackupMenu({ backup, volume, controls }) {
   const restore = volume && volumeActions(volume, controls).restore;
   const copy = () => controls.open(RestoreCopyDialog, { backup });
   return html`<${Menu} label="Actions for ${backup.File}" items=${[
+    volume && !isDumpBackup(backup)
+      && { label: 'Browse files', icon: 'folder', href: linkTo({ volume, path: '/', source: sourceOf(backup) }) },
     restore && { ...restore, onSelect: () => controls.open(RestoreDialog, { volume, backup }) },
     !isDumpBackup(backup) && { label: 'Restore into a new volume', icon: 'copy', onSelect: copy },
     { label: 'Download', icon: 'download', onSelect: save },

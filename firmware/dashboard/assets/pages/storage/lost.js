@@ -26,11 +26,11 @@ export function RestoreAllButton({ volumes, controls }) {
 export function LostTable({ volumes, controls }) {
   /** @type {(volume: Volume) => View} */
   const buttons = (volume) => {
-    const { restore, promote, discard } = volumeActions(volume, controls);
+    const { restore, offsite, promote, discard } = volumeActions(volume, controls);
     return html`<div class="row">
       ${[promote, restore].map((item) => item
         && html`<${Button} changes small onClick=${item.onSelect}>${item.label}<//>`)}
-      <${Menu} label="More ways to recover ${volume.Name}" items=${[discard]} />
+      <${Menu} label="More ways to recover ${volume.Name}" items=${[offsite, discard]} />
     </div>`;
   };
   const columns = [

@@ -60,6 +60,16 @@ export const isBind = (volume) => volume.Name.startsWith('/');
  */
 export const volumeKey = (volume) => volume.ID || `${volume.NodeID}:${volume.Name}`;
 
+/**
+ * Finds a volume by its key, or else by name. Among namesakes, it prefers one that is in use.
+ * @type {(volumes: Volume[], key: string) => Volume | undefined}
+ */
+export function findVolume(volumes, key) {
+  const named = volumes.filter(({ Name }) => Name === key);
+  return volumes.find(({ ID, NodeID, Name }) => [ID, `${NodeID}:${Name}`].includes(key))
+    ?? named.find((it) => it.NeedsRestore) ?? named.find((it) => it.Services.length > 0) ?? named[0];
+}
+
 /** @type {(volume: Volume) => string} */
 export const displayName = ({ Name }) => (/^[0-9a-f]{64}$/.test(Name) ? Name.slice(0, 12) : Name);
 

@@ -1,6 +1,6 @@
 // The page of one volume.
 
-import { bytes, count, dateTime, sentence } from '../../lib/format.js';
+import { bytes, count, dateTime, errorText, sentence } from '../../lib/format.js';
 import { Badge, Button, Card, Facts, html, Menu, Notice, PageHeader, Table } from '../../ui.js';
 import { volumeActions } from './actions.js';
 import { BackupTable } from './backups.js';
@@ -29,9 +29,9 @@ function Notices({ volume }) {
     ${Status === 'superseded' && html`<${Notice} title="Services no longer use this copy">
       It was replaced or discarded. Its files stay until you remove them.
     <//>`}
-    ${BackupWarning && html`<${Notice} tone="bad" title="Backups are failing">${sentence(BackupWarning)}<//>`}
+    ${BackupWarning && html`<${Notice} tone="bad" title="Backups are failing">${errorText(BackupWarning)}<//>`}
     ${BackupRisk && html`<${Notice} tone="warning" title="The backups do not protect this volume">
-      ${sentence(BackupRisk)}
+      ${errorText(BackupRisk)}
     <//>`}
     ${Replication?.Error && html`<${Notice} tone="warning" title="The last conversion or growth failed">
       ${sentence(Replication.Error)}
@@ -53,13 +53,14 @@ const COPY_COLUMNS = [
 
 /** @type {(props: {volume: Volume, controls: import('./actions.js').Controls}) => View} */
 export function VolumePage({ volume, controls }) {
-  const { backUp, schedule, restore, ...others } = volumeActions(volume, controls);
+  const { files, backUp, schedule, restore, ...others } = volumeActions(volume, controls);
   const [replication, rule] = [replicationOf(volume), volume.Schedule];
   const items = Object.values(others).filter(Boolean);
   return html`
     <${PageHeader} title=${displayName(volume)} parents=${PARENTS} status=${statusOf(volume.Status)}
       subtitle="${isBind(volume) ? 'Directory' : 'Volume'} on ${volume.Hostname}">
       <${ActionButton} action=${backUp || others.download} kind="primary" />
+      <${ActionButton} action=${files} />
       <${ActionButton} action=${restore} />
       ${items.length > 0 && html`<${Menu} label="Actions for ${volume.Name}" items=${items} />`}
     <//>
