@@ -19,6 +19,7 @@ use bramble_images::{
     RegistrySource, StoredImage,
 };
 use bramble_peering::Dial;
+use bramble_planner::waits::Step;
 use tokio::time::{sleep, timeout};
 
 use crate::{orders::Orders, outbox::Outbox};
@@ -196,7 +197,8 @@ impl Images {
             let Progress::Fetching { bytes, total } = step else { return };
             if told.elapsed() >= NEWS && total > 0 {
                 told = Instant::now();
-                images.tell(id, format!("pulling {name}, {} %", bytes.saturating_mul(100) / total));
+                let percent = bytes.saturating_mul(100) / total;
+                images.tell(id, Step::Pulling.encode(&format!("{name}, {percent} %")));
             }
         }
     }

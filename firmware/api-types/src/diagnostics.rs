@@ -1,7 +1,7 @@
 //! A node's log lines and its report for `bramble doctor`.
 //!
 //! These types are the allow-list of the support bundle. Add no field that holds a user's values.
-//! Free text must pass the redactor, which [`NodeReport::free_text`] arranges.
+//! Free text must pass the redactor, through [`NodeReport::free_text`] or [`NodeReport::advice`].
 
 use std::collections::BTreeMap;
 
@@ -167,6 +167,9 @@ pub struct ClusterSummary {
     pub services: Vec<ServiceSummary>,
     /// Its tasks, including the task history.
     pub tasks: Vec<TaskSummary>,
+    /// Its problems, without the health warnings that each node reports.
+    #[serde(default)]
+    pub problems: Vec<crate::problem::Problem>,
 }
 
 /// A node as the cluster records it.
@@ -244,14 +247,20 @@ pub struct TaskSummary {
 }
 
 impl NodeReport {
-    /// Every field that can quote a user's values.
+    /// The fields that can both quote a user's values and recommend a command.
+    pub fn advice(&mut self) -> impl Iterator<Item = &mut String> {
+        let problems = self.cluster.iter_mut().flat_map(|it| &mut it.problems);
+        self.warnings.iter_mut().map(|it| &mut it.text).chain(problems.map(|it| &mut it.cause))
+    }
+
+    /// Every other field that can quote a user's values.
     pub fn free_text(&mut self) -> Vec<&mut String> {
-        let mut texts = Vec::from_iter(self.warnings.iter_mut().map(|it| &mut it.text));
-        texts.extend(self.containers.iter_mut().map(|it| &mut it.error));
+        let mut texts = Vec::from_iter(self.containers.iter_mut().map(|it| &mut it.error));
         texts.extend(self.logs.values_mut().flatten().map(|it| &mut it.text));
         texts.extend(&mut self.os.problem);
         texts.extend(self.os.failure.as_mut().map(|it| &mut it.reason));
-        if let Some(ClusterSummary { nodes, services, tasks, .. }) = &mut self.cluster {
+        if let Some(ClusterSummary { nodes, services, tasks, problems, .. }) = &mut self.cluster {
+            texts.extend(problems.iter_mut().map(|it| &mut it.detail));
             texts.extend(nodes.iter_mut().map(|it| &mut it.message));
             texts.extend(services.iter_mut().map(|it| &mut it.update_message));
             texts.extend(tasks.iter_mut().flat_map(|it| [&mut it.message, &mut it.error]));
@@ -281,6 +290,7 @@ impl ClusterSummary {
             nodes: state.nodes().values().map(|it| NodeSummary::of(it)).collect(),
             services: state.services().values().map(|it| ServiceSummary::of(state, it)).collect(),
             tasks: state.tasks().values().map(|it| TaskSummary::of(it)).collect(),
+            problems: Vec::new(),
         })
     }
 }

@@ -26,6 +26,8 @@ pub struct Cluster {
     pub has_quorum: bool,
     /// Its problems, most urgent first. Older versions do not report them.
     pub problems: Option<Vec<Problem>>,
+    /// The same, grouped by cause. Older versions do not report them.
+    pub conditions: Option<Vec<crate::problem::Problem>>,
     /// Its time zone, if one is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<String>,
@@ -47,6 +49,9 @@ pub struct Problem {
     pub name: String,
     /// One line that continues the name.
     pub text: String,
+    /// Whether a degraded service is only starting or moving. Only the live stream sets it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_starting: bool,
 }
 
 /// A node that waits for approval to join.
@@ -183,6 +188,8 @@ pub struct Update {
     pub state: String,
     /// The reason for that state.
     pub message: String,
+    /// The ID of the latest failed task, while the update is paused.
+    pub failed_task: Option<String>,
 }
 
 /// A task.
@@ -217,4 +224,10 @@ pub struct Task {
     pub created_at: u64,
     /// The reason for its creation: `created`, `restarted`, `updated`, `moved` or `balanced`.
     pub cause: String,
+    /// What `error` means before the task starts: `starting`, `blocked` or `unplaceable`.
+    pub wait: Option<String>,
+    /// Whether `error` only repeats the exit code.
+    pub is_plain_exit: bool,
+    /// Whether it replaces a task whose node was lost.
+    pub is_failover: bool,
 }

@@ -67,6 +67,10 @@ pub struct TaskStatus {
     /// Why it failed or is pending.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub err: String,
+    /// What `err` means before the task starts: `starting`, `blocked` or `unplaceable`. Only
+    /// `GET /tasks?waits=1` sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wait: Option<String>,
     /// Its container, once there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container_status: Option<ContainerStatus>,
@@ -123,6 +127,7 @@ impl Task {
                 state: word(status.state).to_owned(),
                 message: status.message.to_string(),
                 err: status.error.to_string(),
+                wait: None,
                 container_status: has_container.then(|| ContainerStatus {
                     container_id: task.id.to_string(),
                     pid: status.pid.unwrap_or(0),

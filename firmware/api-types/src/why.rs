@@ -20,6 +20,8 @@ pub struct Why {
     pub facts: Vec<Fact>,
     /// The leader's recent decisions about it, oldest first.
     pub decisions: Vec<Decision>,
+    /// The problems that affect it, grouped by cause.
+    pub problems: Vec<crate::problem::Problem>,
 }
 
 /// A fact that supports an explanation.

@@ -13,7 +13,7 @@ use bramble_api_types::{
     words::word,
 };
 use bramble_cluster::{ClusterState, DesiredState, Labels, Service, TaskSpec};
-use bramble_control::{Control, filters::Filters, lookup};
+use bramble_control::{Control, filters::Filters, health, lookup};
 
 use crate::{
     error::ApiError,
@@ -35,10 +35,18 @@ async fn list(
     let filters = parameters.filters(&FILTERS)?;
     filters.check_words("desired-state", &["running", "shutdown", "accepted", "remove"])?;
     let state = control.cluster.state();
+    let (now, has_waits) = ((control.cluster.now)(), parameters.flag("waits"));
     // Ten thousand take a second.
     Ok(bramble_threads::blocking(move || {
         let tasks = state.tasks().values().filter(|task| is_admitted(&state, &filters, task));
-        Json(tasks.map(|task| Task::from_cluster(&state, task)).collect::<Vec<_>>()).into_response()
+        let tasks: Vec<&bramble_cluster::Task> = tasks.map(AsRef::as_ref).collect();
+        let waits = health::waits(&state, now, tasks.iter().copied().filter(|_| has_waits));
+        let tasks = tasks.into_iter().map(|task| {
+            let mut json = Task::from_cluster(&state, task);
+            json.status.wait = waits.get(&task.id).map(|wait| wait.name().to_owned());
+            json
+        });
+        Json(tasks.collect::<Vec<_>>()).into_response()
     })
     .await)
 }

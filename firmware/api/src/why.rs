@@ -1,10 +1,10 @@
-//! `/bramble/why`: explains a service, a task or a node.
+//! `/bramble/why`: explains a service, a task or a node. `/bramble/problems` lists the problems.
 
 use std::sync::Arc;
 
 use axum::{Json, extract::State, routing::get};
-use bramble_api_types::why::Why;
-use bramble_control::{Control, why};
+use bramble_api_types::{problem::ProblemList, why::Why};
+use bramble_control::{Control, health, why};
 
 use crate::{
     error::ApiError,
@@ -13,7 +13,13 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Routes {
-    Routes::on(Target::Leader).read("/bramble/why", get(explain))
+    Routes::on(Target::Leader)
+        .read("/bramble/why", get(explain))
+        .read("/bramble/problems", get(problems))
+}
+
+async fn problems(State(control): State<Arc<Control>>) -> Json<ProblemList> {
+    Json(ProblemList { problems: health::conditions(&control, &control.cluster.state()) })
 }
 
 /// `GET /bramble/why[?of=SERVICE|TASK|NODE][&backups=1]`

@@ -161,7 +161,7 @@ impl Volume {
         let restore = if self.copy.is_path() {
             format!("put the files on a node and run `bramble volume use {name} --node NODE`")
         } else {
-            format!("restore it with `bramble volume restore {name} --latest`")
+            format!("restore it with `bramble volume restore {name} --latest` if it has a backup")
         };
         format!("{restore}, or start empty with `bramble volume discard {name} --node {host}`")
     }

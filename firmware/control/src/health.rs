@@ -1,10 +1,62 @@
 //! Presents the planner's health model to the front ends.
 
-use bramble_api_types::live::Problem;
+use bramble_api_types::{live::Problem, problem as json};
 use bramble_cluster::{ClusterState, Metric, Timestamp, whole};
-use bramble_planner::health::{self, Object};
+pub use bramble_planner::waits::of_tasks as waits;
+use bramble_planner::{
+    health::{self, Object},
+    problems::{self, Consequence, Remedy, Subject},
+};
 
-/// All problems of the cluster, most urgent first.
+use crate::{Control, leader};
+
+/// The problems in this node's copy of the state, grouped by cause.
+pub fn current(control: &Control) -> Vec<problems::Problem> {
+    problems::list(&control.cluster.state(), (control.cluster.now)())
+}
+
+/// The problems in `state`, after a lost quorum if there is one.
+pub fn conditions(control: &Control, state: &ClusterState) -> Vec<json::Problem> {
+    let since = control.cluster.leadership.borrow().since;
+    let lost = leader::require_quorum(control).err().map(|_| problems::no_quorum(state, since));
+    lost.into_iter().chain(problems::list(state, (control.cluster.now)())).map(present).collect()
+}
+
+/// A problem as the API returns it.
+pub fn present(problem: problems::Problem) -> json::Problem {
+    let subject = |Subject { kind, id, name, stack }| json::Subject {
+        kind: kind.name().to_owned(),
+        id,
+        name,
+        stack,
+    };
+    let remedy = |Remedy { action, target, label, command }| {
+        let action = serde_json::json!(action).as_str().unwrap_or_default().to_owned();
+        json::Remedy { action, target, label, command }
+    };
+    let consequence = |it: Consequence| json::Consequence {
+        key: it.key,
+        subject: subject(it.subject),
+        text: it.text,
+    };
+    json::Problem {
+        key: problem.key,
+        kind: problem.kind.to_owned(),
+        subject: subject(problem.subject),
+        severity: problem.severity.name().to_owned(),
+        since: problem.since.as_millis(),
+        title: problem.title,
+        cause: problem.cause,
+        detail: problem.detail,
+        remedies: problem.remedies.into_iter().map(remedy).collect(),
+        consequences: problem.consequences.into_iter().map(consequence).collect(),
+        link: problem.link,
+        task: problem.task.map(|id| id.to_string()),
+        is_planned: problem.is_planned,
+    }
+}
+
+/// The symptoms of every object, most urgent first.
 pub fn problems(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     let present = |health::Problem { kind, object, name, text }| {
         let (kind, label) = kind.names();
@@ -13,7 +65,15 @@ pub fn problems(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
             Object::Service(id) => ("service", id.to_string()),
             Object::Volume(id) => ("volume", id.to_string()),
         };
-        Problem { kind: kind.into(), label: label.into(), object: object.into(), id, name, text }
+        Problem {
+            kind: kind.into(),
+            label: label.into(),
+            object: object.into(),
+            id,
+            name,
+            text,
+            is_starting: false,
+        }
     };
     health::of_cluster(state, now).into_iter().map(present).collect()
 }

@@ -1,10 +1,12 @@
-//! Explains the state of a stack, a service, a task, a node or a replicated volume.
+//! Explains the state of a stack, a service, a task, a node, a volume or a route.
 
 mod permissions;
+mod resources;
 
 use std::sync::Arc;
 
 use bramble_api_types::{
+    ingress::Route,
     json::rfc3339,
     replication::{Replication, ReplicationState},
     service::STACK_LABEL,
@@ -20,21 +22,30 @@ use futures_util::FutureExt;
 use crate::{
     Control, ControlError,
     backups::protection,
-    leader, lookup,
+    health::conditions,
+    ingress, leader, lookup,
     volumes::{listing, replication, status},
 };
 
 /// How many of the latest decisions are shown.
 const DECISIONS: usize = 12;
 
-/// Explains the stack, service, task, node or replicated volume with this name.
+/// Explains the stack, service, task, node, volume or route with this name.
 pub async fn explain(control: &Control, name: &str) -> Result<Why, ControlError> {
     let (state, now) = (control.cluster.state(), (control.cluster.now)());
-    let named = Named::find(&state, name)?;
+    let named = Named::find(control, &state, name)?;
     let volumes = status::select(control, &state, |it| named.involves(&state, it)).await;
     let (subjects, mut why) = match named {
         Named::Volume(it) => {
             (Vec::new(), of_volume(replication::inspect(control, &it.copy.id.to_string()).await?))
+        }
+        Named::PlainVolumes(all) => {
+            let explanation = resources::plain_volumes(&control.node.network_map(), name, &all);
+            (Vec::new(), of_object("volume", all[0].copy.id.to_string(), explanation))
+        }
+        Named::Route(route, service) => {
+            let explanation = resources::route(*route, why::why_service(&state, now, service));
+            (vec![Subject::Service(service.id)], of_object("route", name.to_owned(), explanation))
         }
         Named::Stack(services) => (
             services.iter().map(|it| Subject::Service(it.id)).collect::<Vec<_>>(),
@@ -65,6 +76,10 @@ pub async fn explain(control: &Control, name: &str) -> Result<Why, ControlError>
         .collect();
     decisions.drain(..decisions.len().saturating_sub(DECISIONS));
     why.decisions = decisions;
+    why.problems = conditions(control, &state);
+    why.problems.retain(|problem| {
+        problem.subjects().any(|it| it.id == why.id || it.stack.as_ref() == Some(&why.id))
+    });
     Ok(with_quorum(control, why))
 }
 
@@ -72,7 +87,7 @@ pub async fn explain(control: &Control, name: &str) -> Result<Why, ControlError>
 /// so it is not suitable for polling.
 pub async fn backup_facts(control: &Arc<Control>, name: &str) -> Result<Vec<Fact>, ControlError> {
     let (state, map) = (control.cluster.state(), control.node.network_map());
-    let named = Named::find(&state, name)?;
+    let named = Named::find(control, &state, name)?;
     let records = state.volumes().all().values().filter(|volume| match named {
         Named::Volume(subject) => subject.copy.id == volume.copy.id,
         _ => !volume.is_superseded && named.involves(&state, volume),
@@ -105,7 +120,9 @@ pub async fn explain_cluster(control: &Control) -> Why {
             problem.text = volume.message;
         }
     }
-    let answer = match problems.len() {
+    let causes = conditions(control, &state);
+    let answer = match causes.len() {
+        0 if !problems.is_empty() => "Some services or nodes are still starting.".to_owned(),
         0 => "The cluster is healthy.".to_owned(),
         count => format!("The cluster has {}.", counted(count, "problem")),
     };
@@ -114,7 +131,7 @@ pub async fn explain_cluster(control: &Control) -> Why {
         problems.into_iter().map(|it| why::Fact { about: it.name, text: it.text }).collect();
     let id = state.cluster().map(|cluster| cluster.id.to_string()).unwrap_or_default();
     let explanation = Explanation { name: "cluster".to_owned(), answer, is_fine, facts };
-    with_quorum(control, of_object("cluster", id, explanation))
+    with_quorum(control, Why { problems: causes, ..of_object("cluster", id, explanation) })
 }
 
 /// A lost quorum overrides any other explanation.
@@ -134,6 +151,9 @@ enum Named<'a> {
     Task(&'a Task),
     Node(&'a Node),
     Volume(&'a Volume),
+    /// Never empty.
+    PlainVolumes(Vec<&'a Volume>),
+    Route(Box<Route>, &'a Service),
 }
 
 impl<'a> Named<'a> {
@@ -146,12 +166,13 @@ impl<'a> Named<'a> {
             Self::Service(service) => is_user(service),
             Self::Task(task) => state.volumes().of_task(task).any(|(_, it)| it == Some(volume)),
             Self::Node(node) => volume.nodes().any(|it| it == node.id),
-            Self::Volume(_) => false,
+            Self::PlainVolumes(all) => all.iter().any(|it| it.copy.id == volume.copy.id),
+            Self::Volume(_) | Self::Route(..) => false,
         }
     }
 
     /// Services take precedence, because a node can also be named by its ID.
-    fn find(state: &'a ClusterState, name: &str) -> Result<Self, ControlError> {
+    fn find(control: &Control, state: &'a ClusterState, name: &str) -> Result<Self, ControlError> {
         let is_unknown = |error: &ControlError| matches!(error, ControlError::NotFound { .. });
         if let Some(service) = state.service_by_name(name) {
             return Ok(Self::Service(service));
@@ -172,6 +193,20 @@ impl<'a> Named<'a> {
         if let Some(service) = state.service_by_container_name(name).filter(|_| !is_hostname) {
             return Ok(Self::Service(service));
         }
+        let volumes = Vec::from_iter(state.volumes().named(name));
+        if !volumes.is_empty() && !is_hostname {
+            return Ok(Self::PlainVolumes(volumes));
+        }
+        let is_named = |it: &Route| {
+            it.host.eq_ignore_ascii_case(name)
+                || it.url.trim_end_matches('/') == name.trim_end_matches('/')
+        };
+        if !is_hostname
+            && let Some(route) = ingress::status(control).routes.into_iter().find(is_named)
+            && let Some(service) = state.service_by_name(&route.service)
+        {
+            return Ok(Self::Route(Box::new(route), service));
+        }
         match lookup::node(state, name) {
             Err(error) if is_unknown(&error) => {}
             found => return found.map(|node| Self::Node(node)),
@@ -184,7 +219,7 @@ impl<'a> Named<'a> {
         let id = name.rsplit('.').next().unwrap_or(name);
         match lookup::task(state, id) {
             Err(error) if is_unknown(&error) => Err(ControlError::NotFound {
-                kind: "stack, service, task or node",
+                kind: "stack, service, task, node, volume or route",
                 name: name.to_owned(),
             }),
             found => found.map(|task| Self::Task(task)),
@@ -203,7 +238,7 @@ fn stack_services<'a>(state: &'a ClusterState, stack: &str) -> Vec<&'a Service> 
 fn of_object(kind: &str, id: String, explanation: Explanation) -> Why {
     let Explanation { name, answer, is_fine, facts } = explanation;
     let facts = facts.into_iter().map(|it| Fact { about: it.about, text: it.text }).collect();
-    Why { kind: kind.to_owned(), id, name, answer, is_fine, facts, decisions: Vec::new() }
+    Why { kind: kind.to_owned(), id, name, answer, is_fine, facts, ..Why::default() }
 }
 
 fn of_volume(volume: Replication) -> Why {
@@ -249,6 +284,6 @@ fn of_stack(name: &str, mut services: Vec<Explanation>) -> Why {
         answer: format!("Stack {name} has {fine} of {all} services in the desired state."),
         is_fine: fine == all,
         facts,
-        decisions: Vec::new(),
+        ..Why::default()
     }
 }

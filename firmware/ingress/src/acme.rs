@@ -29,7 +29,10 @@ use bramble_control::{
     acme::{problems, wall_clock},
     leader_loop,
 };
-use bramble_planner::certificates::{self, Action};
+use bramble_planner::{
+    certificates::{self, Action},
+    problems::Warning,
+};
 use futures_util::future::BoxFuture;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
@@ -55,19 +58,20 @@ struct Running {
 /// Obtains and renews certificates whenever this node leads. Fails if the manager stops.
 pub async fn run(
     control: Arc<Control>,
-    warn: impl Fn(Vec<String>) + Send + Sync,
+    warn: impl Fn(Vec<Warning>) + Send + Sync,
 ) -> Result<Infallible, ControlError> {
     let cluster = &control.cluster;
     let controller = || {
         let connector = control.images.registries().connector().clone();
         lead(Shared::new(cluster.states.clone(), Arc::clone(&cluster.propose), connector), &warn)
     };
-    leader_loop::run(cluster, "certificates", &warn, controller).await
+    leader_loop::run(cluster, "certificates", &|texts| warn(Warning::plain(texts)), controller)
+        .await
 }
 
 async fn lead(
     shared: Arc<Shared>,
-    warn: &(dyn Fn(Vec<String>) + Sync),
+    warn: &(dyn Fn(Vec<Warning>) + Sync),
 ) -> Result<Infallible, ControlError> {
     let mut states = shared.states.clone();
     let mut jobs: BTreeMap<String, Running> = BTreeMap::new();

@@ -2,6 +2,7 @@
 //!
 //! The report is redacted here, because only the node knows which values are secret.
 
+mod advice;
 mod logs;
 mod redactor;
 mod sensitive;
@@ -18,6 +19,7 @@ use bramble_cluster::NodeId;
 use bramble_control::{
     NodeError,
     diagnostics::{Diagnostics, NodeLogQuery, NodeLogSource, NodeLogStream, ReportSources},
+    health::present,
     local_node::{Containers, LocalNode},
     membership::MembershipState,
 };
@@ -27,6 +29,7 @@ use bramble_host::{
     hardware::{self, Observation, Status},
     node_log::NodeLog,
 };
+use bramble_planner::problems::{self, Reporter};
 use futures_util::StreamExt;
 
 use self::sensitive::Sensitive;
@@ -66,12 +69,17 @@ impl Diagnostics for ThisNode {
         let (containers, volumes) = (sources.engine.list(), sources.engine.volumes().list().await);
         let (boot, map, tasks) = (self.report.clone(), self.network_map(), self.list());
         let state = Arc::clone(&sources.cluster.states.borrow());
-        let config = self.config.clone();
+        let (config, now) = (self.config.clone(), (sources.cluster.now)());
         bramble_threads::blocking(move || {
             let observed = hardware::observe(&Places::default(), boot.as_ref());
             report.hardware = observed.into_iter().map(hardware_row).collect();
             report.containers = containers.iter().map(|it| summarize(it)).collect();
             report.cluster = ClusterSummary::from_cluster(&state);
+            if let Some(cluster) = &mut report.cluster {
+                let all = problems::list(&state, now).into_iter();
+                cluster.problems =
+                    all.filter(|it| it.reporter == Reporter::State).map(present).collect();
+            }
 
             let mut sensitive = Sensitive::default();
             sensitive.add_config(&config);
@@ -83,6 +91,7 @@ impl Diagnostics for ThisNode {
             containers.iter().for_each(|container| sensitive.add_container(container));
             volumes.iter().for_each(|volume| sensitive.add_volume(volume));
             let redactor = sensitive.into_redactor();
+            report.advice().for_each(|text| *text = advice::redact(&redactor, text));
             report.free_text().into_iter().for_each(|text| *text = redactor.redact(text));
             report
         })

@@ -11,10 +11,12 @@ pub mod subnets;
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use bramble_cluster::{Metric, PROBLEMS_LABEL};
+use bramble_manager::Manager;
 use bramble_peering::Peering;
+use bramble_planner::problems::{About, CONDITIONS_LABEL, Onsets, Warning};
 use tokio::{
     sync::watch,
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until},
 };
 use tracing::{info, warn};
 
@@ -26,6 +28,8 @@ const LABEL_INTERVAL: Duration = Duration::from_secs(60);
 const LABEL_BURST: u32 = 5;
 /// The minimum time between those changes.
 const BURST_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum time between two readings of the other nodes' warnings.
+const OBSERVE_INTERVAL: Duration = Duration::from_millis(250);
 const WARNINGS_MAX: usize = 32;
 const TEXT_BYTES_MAX: usize = 256;
 const LABEL_BYTES_MAX: usize = 2_048;
@@ -35,6 +39,8 @@ const LABEL_BYTES_MAX: usize = 2_048;
 pub struct HealthWarning {
     /// The component that raised it: `boot`, `configuration`, `network`, ...
     pub source: &'static str,
+    /// The condition.
+    pub about: About,
     /// The fault and its remedy.
     pub text: String,
 }
@@ -46,9 +52,12 @@ pub struct HealthWarnings(Arc<watch::Sender<Vec<HealthWarning>>>);
 impl HealthWarnings {
     /// Raises a warning, unless it is already active.
     pub fn add(&self, source: &'static str, text: impl Into<String>) {
-        let text = bounded(text.into(), TEXT_BYTES_MAX);
+        self.raise(source, About::Source.warning(bounded(text.into(), TEXT_BYTES_MAX)));
+    }
+
+    fn raise(&self, source: &'static str, Warning { about, text }: Warning) {
         let is_new = self.0.send_if_modified(|warnings| {
-            let warning = HealthWarning { source, text: text.clone() };
+            let warning = HealthWarning { source, about, text: text.clone() };
             let is_new = warnings.len() < WARNINGS_MAX && !warnings.contains(&warning);
             if is_new {
                 warnings.push(warning);
@@ -62,18 +71,24 @@ impl HealthWarnings {
 
     /// Replaces all warnings of `source`.
     pub fn set(&self, source: &'static str, texts: Vec<String>) {
-        let texts: Vec<String> =
-            texts.into_iter().map(|text| bounded(text, TEXT_BYTES_MAX)).collect();
+        self.report(source, Warning::plain(texts));
+    }
+
+    /// [`Self::set`] for a source whose warnings concern different objects.
+    pub fn report(&self, source: &'static str, current: Vec<Warning>) {
+        let bound = |it: Warning| it.about.warning(bounded(it.text, TEXT_BYTES_MAX));
+        let current = Vec::from_iter(current.into_iter().map(bound));
         let is_changed = self.0.send_if_modified(|warnings| {
             let before = warnings.len();
-            warnings.retain(|warning| warning.source != source || texts.contains(&warning.text));
+            warnings
+                .retain(|old| old.source != source || current.iter().any(|it| it.text == old.text));
             before != warnings.len()
         });
-        if is_changed && texts.is_empty() {
+        if is_changed && current.is_empty() {
             info!(%source, "health warning cleared");
         }
-        for text in texts {
-            self.add(source, text);
+        for warning in current {
+            self.raise(source, warning);
         }
     }
 
@@ -107,26 +122,41 @@ impl HealthWarnings {
     }
 }
 
-/// Publishes the warnings as an engine label of the node.
+/// Publishes the warnings as engine labels of the node.
 ///
 /// # Errors
 /// If a component that it depends on stops.
-pub async fn publish(warnings: HealthWarnings, peering: Peering) -> Result<Infallible, Stopped> {
-    let mut watch = warnings.watch();
-    let mut published = None;
-    let mut refilled_at = Instant::now();
+pub async fn publish(
+    warnings: HealthWarnings,
+    peering: Peering,
+    manager: Manager,
+) -> Result<Infallible, Stopped> {
+    let (mut watch, mut states) = (warnings.watch(), manager.state());
+    let (mut published, mut onsets) = (Vec::new(), Onsets::default());
+    let (mut refilled_at, mut allowed_at) = (Instant::now(), Instant::now());
     loop {
-        watch.mark_unchanged();
-        let label = warnings.label();
-        if label != published {
-            peering.set_label(PROBLEMS_LABEL, label.clone());
-            published = label;
-            let now = Instant::now();
+        let (now, time) = (Instant::now(), peering.clock().credential_time());
+        onsets.observe(&states.borrow_and_update(), time);
+        let current = watch.borrow_and_update().clone();
+        if current != published && now >= allowed_at {
+            let typed = current.iter().cloned().map(|it| (it.source, it.about.warning(it.text)));
+            let conditions = onsets.label(peering.node_id(), time, typed);
+            peering
+                .set_labels([(CONDITIONS_LABEL, conditions), (PROBLEMS_LABEL, warnings.label())]);
+            published.clone_from(&current);
             refilled_at = refilled_at.max(now) + LABEL_INTERVAL;
             let excess = (refilled_at - now).saturating_sub(LABEL_INTERVAL * LABEL_BURST);
-            sleep(excess.max(BURST_INTERVAL)).await;
+            allowed_at = now + excess.max(BURST_INTERVAL);
         }
-        watch.changed().await.map_err(|_| Stopped("the health warning channel"))?;
+        let state_changed = async {
+            sleep(OBSERVE_INTERVAL).await;
+            states.changed().await
+        };
+        tokio::select! {
+            changed = watch.changed() => changed.map_err(|_| Stopped("the health warning channel"))?,
+            changed = state_changed => changed.map_err(|_| Stopped("the manager"))?,
+            () = sleep_until(allowed_at), if current != published => {}
+        }
     }
 }
 

@@ -171,6 +171,11 @@ impl Peering {
         self.0.description.set_label(name, value);
     }
 
+    /// Changes several labels at once.
+    pub fn set_labels<const N: usize>(&self, labels: [(&str, Option<String>); N]) {
+        self.0.description.set_labels(labels);
+    }
+
     /// Sets the schema capabilities that this node advertises.
     pub fn set_vocabulary(&self, understands: Vocabulary) {
         self.0.description.set_vocabulary(understands);

@@ -11,7 +11,7 @@ use bramble_cluster::{
 };
 
 use crate::{
-    orchestrator::update::is_going_on,
+    orchestrator::update::{is_going_on, is_paused},
     view::{Group, host_ports},
     volumes::replication::requests::dependents,
 };
@@ -142,7 +142,8 @@ impl Agenda {
     /// Marks a group as converged.
     pub(crate) fn rest(&mut self, group: &Group<'_>) {
         self.due.remove(&group.id);
-        let service = group.service.filter(|it| group.only.is_none() && !is_going_on(it));
+        let service =
+            group.service.filter(|it| group.only.is_none() && !is_going_on(it) && !is_paused(it));
         let is_filled = service.is_some_and(|service| match service.spec.mode {
             ServiceMode::Replicated { replicas } => {
                 u32::try_from(group.kept_slots().count()) == Ok(replicas)

@@ -1,6 +1,6 @@
-//! The health model: everything that needs the administrator's attention.
+//! The symptoms of each object, which [`crate::problems`] groups by cause.
 //!
-//! `why`, `top`, the dashboard, MQTT and metrics all present these [`Problem`]s. To add one that follows
+//! MQTT, metrics and the status of an object present these [`Problem`]s. To add one that follows
 //! from the cluster state, add a [`Kind`] and its check. A fault that only a node can observe is raised
 //! there as a health warning, and arrives here as [`Kind::NodeWarning`].
 //!
@@ -15,7 +15,7 @@ use bramble_cluster::{
     counted,
 };
 
-pub(crate) use self::crash_loop::crash_loop;
+pub(crate) use self::crash_loop::{CRASHES_MIN, crash_loop, has_crashed, run_time};
 pub use self::{crash_loop::CrashLoop, volume::Condition};
 use crate::{
     orchestrator::restart,
@@ -23,6 +23,9 @@ use crate::{
     volumes::{handover, options},
     why::words::because,
 };
+
+pub(crate) const CLEAN_EXIT: &str = "exited with status 0 and is restarted only after a failure: \
+    set `restart: unless-stopped` for a server, or `restart: \"no\"` for a command that runs once";
 
 /// A condition that needs attention. An object has at most one of each kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -114,7 +117,7 @@ pub fn of_node(node: &Node) -> Option<Problem> {
 }
 
 /// The problem of a replicated volume. A conversion or a planned handover is not one.
-fn of_volume(state: &ClusterState, volume: &Volume) -> Option<Problem> {
+pub(crate) fn of_volume(state: &ClusterState, volume: &Volume) -> Option<Problem> {
     let (condition, text) = Condition::of(state, volume).filter(|_| !volume.is_superseded)?;
     let kind = match condition {
         Condition::Syncing | Condition::Degraded => Kind::VolumeDegraded,
@@ -226,9 +229,7 @@ fn exited_server(service: &Service, task: &Task) -> Option<(Kind, String)> {
         && task.spec.restart.condition == RestartCondition::OnFailure
         && task.status.since.since(task.started_at?) >= GOOD_RUN
         && (task.written_data().next().is_some() || !service.spec.endpoint.ports.is_empty());
-    let text = "exited with status 0 and is restarted only after a failure: set `restart: \
-                unless-stopped` for a server, or `restart: \"no\"` for a command that runs once";
-    is_server.then(|| (Kind::TaskFailed, text.to_owned()))
+    is_server.then(|| (Kind::TaskFailed, CLEAN_EXIT.to_owned()))
 }
 
 #[cfg(test)]

@@ -46,6 +46,7 @@ use bramble_cluster::{Assignment, Generation, TaskId, TaskReport, Timestamp};
 
 pub use self::cold_start::{COLD_START_AFTER, ColdStart};
 pub use self::observed::{Health, Observed, ObservedTask, Phase, Reported, StopReason};
+pub use self::report::is_plain_exit;
 
 /// The default time between the stop signal and SIGKILL.
 pub const GRACE_PERIOD_DEFAULT: Duration = Duration::from_secs(10);

@@ -17,6 +17,7 @@ use crate::{
     orchestrator::{restart, update::is_going_on},
     timing::GOOD_RUN,
     volumes::handover,
+    waits::{self, TaskWait},
     why::words::because,
 };
 
@@ -131,7 +132,9 @@ impl<'a> Judge<'a> {
             task.desired == DesiredState::Running
                 && (!replaces_tasks || task.spec_version == service.spec_version)
         });
-        let mut verdicts: Vec<_> = claims.map(|task| self.task(service, task)).collect();
+        let waits = waits::of_tasks(state, self.now, state.tasks_of(service.id).map(AsRef::as_ref));
+        let mut verdicts: Vec<_> =
+            claims.map(|task| self.task(service, task, waits.get(&task.id).copied())).collect();
         let wanted = match service.spec.mode {
             ServiceMode::Replicated { replicas: count }
             | ServiceMode::ReplicatedJob { completions: count, .. } => count,
@@ -146,7 +149,7 @@ impl<'a> Judge<'a> {
         verdicts.into_iter().fold(Verdict::Converged, Ord::max)
     }
 
-    fn task(&mut self, service: &Service, task: &Task) -> Verdict {
+    fn task(&mut self, service: &Service, task: &Task, wait: Option<TaskWait>) -> Verdict {
         let (name, status) = (&service.spec.name, &task.status);
         let failure = || format!("service {name} failed to converge{}", because(&status.error));
         let waiting = |reason: &str| match reason {
@@ -181,10 +184,7 @@ impl<'a> Judge<'a> {
                 }
                 self.after(task.started_at.unwrap_or(status.since), steady.max(monitor))
             }
-            _ if (task.node.is_none() || status.is_slow_start())
-                && !status.error.is_empty()
-                && !status.error.starts_with("waits for ") =>
-            {
+            _ if status.is_slow_start() || wait == Some(TaskWait::Unplaceable) => {
                 match self.is_due(task.updated_at.max(self.deployed.1), FAILURE_TIMEOUT) {
                     true => Verdict::Failed(failure()),
                     false => Verdict::Failing(failure()),

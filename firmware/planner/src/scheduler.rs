@@ -18,8 +18,8 @@ use std::{
 };
 
 use bramble_cluster::{
-    Address, Command, DesiredState, NewTask, NodeId, Service, Slot, Task, TaskCause, TaskId,
-    TaskState, Timestamp, Version, VolumeUser,
+    Address, Command, DesiredState, NewTask, NodeId, Service, ServiceId, Slot, Task, TaskCause,
+    TaskId, TaskState, Timestamp, Version, VolumeUser,
 };
 
 use self::{
@@ -42,12 +42,40 @@ const BRIEF_WAIT: Duration = Duration::from_secs(3);
 struct Search<'a> {
     task_counts: TaskCounts,
     /// What it waits for before any task starts.
-    missing: Option<String>,
+    missing: Option<Wait>,
     candidates: Option<Candidates<'a>>,
     /// The services that join its network namespace.
     sidecars: Vec<&'a Service>,
     /// The node of its colocated services, and what a first task waits for until that is certain.
     home: (Option<NodeId>, Option<Wait>),
+}
+
+/// Finds out what pending tasks wait for, without planning anything.
+pub(crate) struct Probe<'a> {
+    view: View<'a>,
+    sidecars: Sidecars<'a>,
+    searches: BTreeMap<ServiceId, Search<'a>>,
+}
+
+impl<'a> Probe<'a> {
+    pub(crate) fn new(view: View<'a>) -> Self {
+        Self { sidecars: Sidecars::of(view.state), view, searches: BTreeMap::new() }
+    }
+
+    /// `None` if the task can be placed.
+    pub(crate) fn wait(&mut self, task: &'a Task) -> Option<Wait> {
+        let view = &mut self.view;
+        let service = view.state.service(task.service)?;
+        let search = self.searches.entry(service.id).or_insert_with(|| Search {
+            task_counts: TaskCounts::of(view, service),
+            missing: dependency::missing(view.state, service),
+            candidates: None,
+            sidecars: self.sidecars.joining(service.id).to_vec(),
+            home: (None, None),
+        });
+        let demand = Demand::new(view, service, &task.spec, task.slot, &search.task_counts);
+        search.place(view, &demand, task.id, task.cause).err()
+    }
 }
 
 /// Schedules pending tasks, oldest first, then newly requested ones. Stops when the plan is full;
@@ -180,7 +208,7 @@ fn create<'a>(
 /// The reason to show for a task that has waited since an instant; empty if it is too early for one.
 fn explanation(wait: Wait, since: Timestamp, draft: &mut Draft<'_>) -> String {
     match wait {
-        Wait::Blocked(reason) => reason,
+        Wait::Blocked(reason) | Wait::Outage(reason) | Wait::Step(reason) => reason,
         Wait::Brief(reason) if draft.is_due(since + BRIEF_WAIT) => reason,
         Wait::Brief(_) => String::new(),
         Wait::Until(instant) => {
@@ -217,7 +245,7 @@ impl<'a> Search<'a> {
         cause: TaskCause,
     ) -> Result<(usize, Vec<Address>), Wait> {
         if let Some(missing) = &self.missing {
-            return Err(Wait::Blocked(missing.clone()));
+            return Err(missing.clone());
         }
         let Demand { service, spec, slot, .. } = *demand;
         let locator = Locator { state: view.state, volumes: &view.volumes, service, spec, slot };
@@ -229,7 +257,9 @@ impl<'a> Search<'a> {
             (home, _) => location.preferred.extend(home.map(|node| [node].into())),
         }
         location.preferred.extend(location.apart_from_backups.take());
-        let mut index = self.find(view, demand, &location).map_err(Wait::Blocked)?;
+        let is_pinned = location.required.is_some() && matches!(slot, Slot::Replica(_));
+        let refusal = if is_pinned { Wait::Outage } else { Wait::Blocked };
+        let mut index = self.find(view, demand, &location).map_err(refusal)?;
         if !matches!(cause, TaskCause::Created | TaskCause::Balanced)
             && let Some(holders) = rank::holders_as_good(view, spec, &self.task_counts, index)
         {

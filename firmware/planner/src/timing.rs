@@ -71,6 +71,9 @@ pub const RESTART_MAX: Duration = Duration::from_secs(30);
 /// A run of this length resets the restart backoff.
 pub const GOOD_RUN: Duration = Duration::from_secs(10);
 
+/// A failure after a run of this length is not part of a crash loop.
+pub const STABLE_RUN: Duration = Duration::from_secs(300);
+
 /// How long a task that should leave its node waits for its successor to run.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -103,7 +103,7 @@ fn called(task: &Task) -> String {
 }
 
 /// The task that had the slot before, if it is still remembered.
-fn before<'a>(state: &'a ClusterState, task: &Task) -> Option<&'a Task> {
+pub(crate) fn before<'a>(state: &'a ClusterState, task: &Task) -> Option<&'a Task> {
     let earlier = state.tasks_in(task.service, task.slot).filter(|it| it.created < task.created);
     earlier.max_by_key(|it| it.created).map(AsRef::as_ref)
 }

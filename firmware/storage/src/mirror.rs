@@ -13,6 +13,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration}
 
 use bramble_cluster::{NetworkMap, NodeId, REPLICATION_AVAILABLE, Replication, chain};
 use bramble_containers::Layout;
+use bramble_planner::problems::{About, Warning};
 use bramble_threads::JoinSet;
 use tokio::{sync::watch, time::timeout};
 
@@ -58,7 +59,7 @@ pub async fn run(
     node: Reconciler,
     mirrors: Mirrors,
     mut maps: watch::Receiver<Arc<NetworkMap>>,
-    warn: impl Fn(Vec<String>) + Send,
+    warn: impl Fn(Vec<Warning>) + Send,
 ) -> Infallible {
     let (mut workers, mut names) = (JoinSet::new(), BTreeMap::new());
     let mut statuses = mirrors.subscribe();
@@ -78,7 +79,9 @@ pub async fn run(
         }
         drop(map);
         let warnings = mirrors.status().into_iter().filter_map(|(id, status)| {
-            Some(format!("replicated volume {}: {}", names.get(&id)?, status.warning()?))
+            let name = names.get(&id)?;
+            let text = format!("replicated volume {name}: {}", status.warning()?);
+            Some(About::Volume(String::clone(name)).warning(text))
         });
         warn(warnings.collect());
         tokio::select! {

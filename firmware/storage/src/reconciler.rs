@@ -6,7 +6,10 @@ use std::{collections::BTreeMap, convert::Infallible, fmt, sync::Arc, time::Dura
 use bramble_cluster::{
     MigrationStep, NetworkMap, NodeId, Volume, VolumeCommand, VolumeReport, VolumeState, chain,
 };
-use bramble_planner::volumes::{ReportBasis, StorageStep, plan_storage};
+use bramble_planner::{
+    problems::{About, Warning},
+    volumes::{ReportBasis, StorageStep, plan_storage},
+};
 use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -38,7 +41,7 @@ struct Memory {
     reported: ReportBasis,
     /// Slow steps. Each runs until the plan no longer contains it.
     jobs: Vec<(StorageStep, AbortOnDropHandle<()>)>,
-    warnings: Vec<String>,
+    warnings: Vec<Warning>,
 }
 
 impl fmt::Debug for Reconciler {
@@ -52,7 +55,7 @@ impl Reconciler {
     pub async fn run(
         mut self,
         mut maps: watch::Receiver<Arc<NetworkMap>>,
-        warn: impl Fn(Vec<String>) + Send,
+        warn: impl Fn(Vec<Warning>) + Send,
     ) -> Infallible {
         let mut directory = DirectoryWatch::new(&self.disk.engine.keeper().layout().volumes())
             .inspect_err(|error| tracing::warn!(%error, "failed to watch the volumes; polling"))
@@ -82,7 +85,7 @@ impl Reconciler {
     async fn round(&self, map: &NetworkMap, memory: &mut Memory) -> Option<Duration> {
         let node = self.disk.node;
         let (mut copies, warnings) = self.disk.inventory(map).await;
-        memory.warnings = warnings;
+        memory.warnings = Warning::plain(warnings);
         map.survey.as_ref()?;
         let steps = plan_storage(node, map, &copies);
         memory.jobs.retain(|(step, _)| steps.contains(step));
@@ -97,7 +100,8 @@ impl Reconciler {
                 StorageStep::Reidentify(copy) => {
                     if let Err(error) = self.disk.engine.volumes().reidentify(&copy.name).await {
                         let name = copy.name;
-                        memory.warnings.push(format!("failed to register volume {name}: {error}"));
+                        let text = format!("failed to register volume {name}: {error}");
+                        memory.warnings.push(About::Source.warning(text));
                     }
                 }
                 slow if memory.jobs.iter().all(|(running, _)| *running != slow) => {
@@ -122,10 +126,12 @@ impl Reconciler {
         let is_diskless = self.disk.engine.keeper().layout().diskless_marker().exists();
         memory.warnings.extend(missing.filter(|_| !is_diskless).map(|it| {
             let name = &it.copy.name;
-            match it.copy.is_mount || map.disks.values().any(|disk| disk.overlaps(name)) {
+            let text = match it.copy.is_mount || map.disks.values().any(|disk| disk.overlaps(name))
+            {
                 true => format!("volume {name} is missing: check that its disk is connected"),
                 false => format!("volume {name} is missing: {}", it.remedy()),
-            }
+            };
+            About::Volume(name.clone()).warning(text)
         }));
         let basis = ReportBasis::new(node, map, &copies);
         if basis != memory.reported {

@@ -4,6 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use anyhow::Result;
 use bramble_api_types::{self as types, task::Task};
+use bramble_planner::waits::Step;
 use clap::Args;
 use jiff::Timestamp;
 
@@ -61,7 +62,7 @@ pub(super) async fn list(
 
 /// Fetches the tasks that match `key=value` filters.
 pub(super) async fn tasks(client: &Client, filters: &[String]) -> Result<Vec<Task>> {
-    client.get("/tasks", &Query::new().with_filters(filters)?).await
+    client.get("/tasks", &Query::new().with_flag("waits", true).with_filters(filters)?).await
 }
 
 /// Names of services and nodes by their ids.
@@ -147,7 +148,7 @@ fn table(mut tasks: Vec<Task>, names: &Names, format: &ListFormat, now: Timestam
 fn state_and_error(task: &Task, now: Timestamp) -> (String, &str) {
     let status = &task.status;
     let state = capitalized(&status.state);
-    if status.state == "preparing" && status.err.starts_with("pulling ") {
+    if status.state == "preparing" && Step::of(&status.err) == Some(Step::Pulling) {
         return (format!("{state} ({})", status.err), "");
     }
     let since = ago(&status.timestamp, now);

@@ -55,6 +55,10 @@ pub(super) async fn run(client: &Client, format: &ListFormat) -> Result<()> {
     let is_dumb = env::var("TERM").is_ok_and(|terminal| ["", "dumb"].contains(&&*terminal));
     if is_asked || is_dumb || !io::stdout().is_terminal() {
         table(&cluster).print(format)?;
+        if !is_asked && !cluster.conditions.is_empty() {
+            eprint!("{}", super::problems::describe(&cluster.conditions, jiff::Timestamp::now()));
+            return Ok(());
+        }
         // Standard output stays one table, which already has the problems of nodes.
         for problem in
             cluster.problems.iter().flatten().filter(|it| !is_asked && it.object != "node")

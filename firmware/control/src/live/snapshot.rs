@@ -1,6 +1,6 @@
 //! Renders the live view.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_api_types::{
     live::{self as json, Port, Update},
@@ -10,6 +10,12 @@ use bramble_api_types::{
 use bramble_cluster::{
     ClusterState, Node, NodeId, PROBLEMS_LABEL, PublishMode, SCHEDULE_LABEL, Service, Slot, Task,
     TaskCause,
+};
+use bramble_planner::{
+    health::Kind,
+    node::is_plain_exit,
+    problems::{failed_update_task, is_failover},
+    waits::{self, TaskWait},
 };
 use serde::Serialize;
 
@@ -29,11 +35,19 @@ pub(super) fn render(before: &View, control: &Control) -> View {
         let text = known.cloned().unwrap_or_else(|| text.into());
         objects.insert(key, text);
     };
-    let problems = Some(health::problems(&state, (control.cluster.now)()));
+    let now = (control.cluster.now)();
+    let (mut problems, conditions) =
+        (health::problems(&state, now), health::conditions(control, &state));
+    let affected =
+        BTreeSet::from_iter(conditions.iter().flat_map(|it| it.subjects()).map(|it| &it.id));
+    for problem in problems.iter_mut().filter(|it| it.kind == Kind::Degraded.names().0) {
+        problem.is_starting = !affected.contains(&problem.id);
+    }
+    let (problems, conditions) = (Some(problems), Some(conditions));
     let time_zone = state.settings().get(bramble_cluster::settings::TIME_ZONE).map(str::to_owned);
     put(
         "cluster ".to_owned(),
-        text(&json::Cluster { has_quorum: leader.is_some(), problems, time_zone }),
+        text(&json::Cluster { has_quorum: leader.is_some(), problems, conditions, time_zone }),
     );
     for node in state.nodes().values() {
         put(format!("board {}", node.id), text(&of_node(node, leader)));
@@ -49,10 +63,11 @@ pub(super) fn render(before: &View, control: &Control) -> View {
         let urls = urls.remove(&service.id).unwrap_or_default();
         put(format!("service {}", service.id), text(&of_service(&state, service, urls)));
     }
+    let waits = waits::of_cluster(&state, now);
     for task in state.tasks().values() {
-        put(format!("task {}", task.id), text(&of_task(task)));
+        put(format!("task {}", task.id), text(&of_task(&state, task, waits.get(&task.id))));
     }
-    View { at: (control.cluster.now)().as_millis(), objects }
+    View { at: now.as_millis(), objects }
 }
 
 fn text(object: &impl Serialize) -> String {
@@ -104,6 +119,7 @@ fn of_service(state: &ClusterState, service: &Service, urls: Vec<String>) -> jso
         update: service.update_status.as_ref().map(|update| Update {
             state: word(update.state).to_owned(),
             message: update.message.clone(),
+            failed_task: failed_update_task(state, service).map(|task| task.id.to_string()),
         }),
         can_roll_back: service.previous_spec.is_some(),
         version: service.version.0,
@@ -116,7 +132,7 @@ fn of_service(state: &ClusterState, service: &Service, urls: Vec<String>) -> jso
     }
 }
 
-fn of_task(task: &Task) -> json::Task {
+fn of_task(state: &ClusterState, task: &Task, wait: Option<&TaskWait>) -> json::Task {
     json::Task {
         id: task.id.to_string(),
         service: task.service.to_string(),
@@ -132,6 +148,9 @@ fn of_task(task: &Task) -> json::Task {
         message: task.status.message.to_string(),
         error: task.status.error.to_string(),
         exit_code: task.status.exit_code,
+        wait: wait.map(|wait| wait.name().to_owned()),
+        is_plain_exit: is_plain_exit(&task.status),
+        is_failover: is_failover(state, task),
         created: task.created.0,
         created_at: task.created_at.as_millis(),
         cause: match task.cause {

@@ -121,9 +121,15 @@ impl OwnDescription {
 
     /// Sets a label, or removes it if `value` is `None`.
     pub(crate) fn set_label(&self, name: &str, value: Option<String>) {
+        self.set_labels([(name, value)]);
+    }
+
+    pub(crate) fn set_labels<const N: usize>(&self, labels: [(&str, Option<String>); N]) {
         self.description.send_modify(|description| {
-            description.engine_labels.remove(name);
-            description.engine_labels.extend(value.map(|value| (name.to_owned(), value)));
+            for (name, value) in labels {
+                description.engine_labels.remove(name);
+                description.engine_labels.extend(value.map(|value| (name.to_owned(), value)));
+            }
         });
     }
 

@@ -4,12 +4,15 @@ use std::{cmp::Reverse, time::Duration};
 
 use bramble_cluster::{ClusterState, DesiredState, Task, TaskCause, TaskState, Timestamp};
 
-use crate::{orchestrator::restart, timing::GOOD_RUN, why::words::because};
+use crate::{
+    node::is_plain_exit,
+    orchestrator::restart,
+    timing::{GOOD_RUN, STABLE_RUN},
+    why::words::because,
+};
 
 /// The number of consecutive crashes that make a loop.
-const CRASHES_MIN: usize = 3;
-/// A failure after a run of this length is not part of a loop.
-const STABLE_RUN: Duration = Duration::from_secs(300);
+pub(crate) const CRASHES_MIN: usize = 3;
 
 /// A slot whose tasks keep exiting.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +21,8 @@ pub struct CrashLoop {
     pub exits: usize,
     /// The last exit code, unless the cluster keeps no task history.
     pub exit_code: Option<i32>,
+    /// How long a task must run to end the loop.
+    pub(crate) recovery: Duration,
     pub(crate) text: String,
 }
 
@@ -39,7 +44,8 @@ pub(crate) fn crash_loop(state: &ClusterState, now: Timestamp, task: &Task) -> O
     };
     let count = counter.max(crashes.len());
     let longest = crashes.iter().map(|it| run_time(it, it.status.since)).max().unwrap_or_default();
-    let has_recovered = !has_ended && run_time(task, now) >= GOOD_RUN.max(longest * 2);
+    let recovery = GOOD_RUN.max(longest * 2);
+    let has_recovered = !has_ended && run_time(task, now) >= recovery;
     if count < CRASHES_MIN || has_recovered {
         return None;
     }
@@ -49,6 +55,7 @@ pub(crate) fn crash_loop(state: &ClusterState, now: Timestamp, task: &Task) -> O
     Some(CrashLoop {
         exits: count,
         exit_code: crashes.first().and_then(|it| it.status.exit_code),
+        recovery,
         text,
     })
 }
@@ -57,7 +64,7 @@ pub(crate) fn crash_loop(state: &ClusterState, now: Timestamp, task: &Task) -> O
 pub(super) fn last_exit(task: &Task) -> String {
     let error = because(&task.status.error);
     match task.status.exit_code {
-        Some(code) if error.ends_with(&format!("({code})")) => format!(", last exit code {code}"),
+        Some(code) if is_plain_exit(&task.status) => format!(", last exit code {code}"),
         Some(code) => format!(", last exit code {code}{error}"),
         None => error,
     }
@@ -82,7 +89,7 @@ fn recent_crashes<'a>(state: &'a ClusterState, task: &Task) -> (Vec<&'a Task>, b
     (crashes, false)
 }
 
-fn has_crashed(task: &Task) -> bool {
+pub(crate) fn has_crashed(task: &Task) -> bool {
     let run = run_time(task, task.status.since);
     match task.status.state {
         // Without an exit code, the container never started or was lost with its node.
@@ -97,6 +104,6 @@ fn is_periodic(task: &Task) -> bool {
     task.spec.restart.delay.is_some_and(|delay| delay >= GOOD_RUN)
 }
 
-fn run_time(task: &Task, until: Timestamp) -> Duration {
+pub(crate) fn run_time(task: &Task, until: Timestamp) -> Duration {
     task.started_at.map_or(Duration::ZERO, |started| until.since(started))
 }

@@ -117,6 +117,15 @@ fn ending(
             let error = format!("task: out of memory, exit code {exit_code}");
             (TaskState::Failed, "failed", error)
         }
-        None => (TaskState::Failed, "failed", format!("task: non-zero exit ({exit_code})")),
+        None => (TaskState::Failed, "failed", plain_exit(exit_code)),
     }
+}
+
+/// Whether a task's error only repeats its exit code.
+pub fn is_plain_exit(status: &TaskStatus) -> bool {
+    status.exit_code.is_some_and(|code| status.error == plain_exit(code))
+}
+
+fn plain_exit(code: i32) -> String {
+    format!("task: non-zero exit ({code})")
 }

@@ -8,7 +8,7 @@ use bramble_cluster::{
 
 use crate::{
     draft::Draft,
-    timing::{GOOD_RUN, RESTART_FIRST, RESTART_MAX},
+    timing::{GOOD_RUN, RESTART_FIRST, RESTART_MAX, STABLE_RUN},
 };
 
 /// Replaces an exited task according to its restart policy. The task keeps its claim until then, or
@@ -50,6 +50,10 @@ fn after(task: &Task) -> Option<(Timestamp, Restarts)> {
     let run = task.started_at.map_or(Duration::ZERO, |started| ended.since(started));
     if run >= GOOD_RUN {
         restarts.in_a_row = 0;
+    }
+    // Without a window, this time only dates the current series of failures.
+    if run >= STABLE_RUN && policy.window.is_none_or(|window| window.is_zero()) {
+        restarts.window_since = ended;
     }
     let delay = policy.delay.unwrap_or_else(|| back_off(restarts.in_a_row));
     restarts.in_a_row = restarts.in_a_row.saturating_add(1);

@@ -15,18 +15,18 @@ use bramble_cluster::{
 
 use crate::{
     draft::Draft,
+    health::crash_loop,
     plan::Subject,
-    prefetch::gate::{Gate, PULL_FAILED, Readiness},
+    prefetch::gate::{Gate, Readiness},
     scheduler::filter,
+    timing::GOOD_RUN,
     view::{Group, View},
     volumes::handover::must_stop_first,
+    waits::Step,
 };
 
-/// The status messages of a held and a resumed rollout.
-const HELD: &str = "updates are on hold";
+/// The status message of a resumed rollout.
 const GOES_ON: &str = "update in progress";
-/// How the message of a rollout that waits for its image begins.
-const PULLING: &str = "pulling ";
 
 /// How far a rollout is.
 #[derive(Debug, Default)]
@@ -48,6 +48,7 @@ pub(super) fn advance<'a>(
     group: &Group<'a>,
     draft: &mut Draft<'a>,
 ) -> BTreeSet<NodeId> {
+    complete_if_recovered(view, service, draft);
     let Some((status, config)) = going_on(service) else { return BTreeSet::new() };
     let mut progress = Progress::default();
     for tasks in group.kept_slots() {
@@ -95,9 +96,8 @@ pub(super) fn advance<'a>(
     };
     let free = usize::try_from(lanes.saturating_sub(progress.busy)).unwrap_or(usize::MAX);
     let is_pulling = replace(view, (service, config), progress, free, &mut gate, draft);
-    let pulling =
-        is_pulling.then(|| format!("{PULLING}{}", service.spec.task.container.image.name));
-    let wait = is_held.then(|| HELD.to_owned()).or(pull_failure).or(pulling);
+    let pulling = is_pulling.then(|| Step::Pulling.encode(&service.spec.task.container.image.name));
+    let wait = is_held.then(|| Step::Held.encode("")).or(pull_failure).or(pulling);
     tell_wait(service, status, wait, draft);
     gate.nodes
 }
@@ -172,7 +172,7 @@ fn tell_wait(
     wait: Option<String>,
     draft: &mut Draft<'_>,
 ) {
-    let was_waiting = [HELD, PULLING, PULL_FAILED].iter().any(|it| status.message.starts_with(it));
+    let was_waiting = Step::of(&status.message).is_some();
     let Some(message) = wait.as_deref().or_else(|| was_waiting.then_some(GOES_ON)) else { return };
     let message = &message[..message.floor_char_boundary(limits::MESSAGE_BYTES)];
     // The message of a rollback gives its cause.
@@ -188,6 +188,34 @@ fn tell_wait(
 /// Whether a rollout is in progress.
 pub(crate) fn is_going_on(service: &Service) -> bool {
     going_on(service).is_some()
+}
+
+/// Whether failures have stopped a rollout.
+pub(crate) fn is_paused(service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state);
+    matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused))
+}
+
+/// Ends a pause once restarts have brought every slot to the new spec, and the tasks stay up.
+fn complete_if_recovered(view: &View<'_>, service: &Service, draft: &mut Draft<'_>) {
+    let Some(status) = service.update_status.as_ref().filter(|_| is_paused(service)) else {
+        return;
+    };
+    let state = view.state;
+    let claims = Vec::from_iter(state.tasks_of(service.id).filter(|task| draft.is_claim(task)));
+    if claims.len() != state.replicas(service).desired
+        || claims.iter().any(|task| !state.runs(task) || is_dirty(view, service, task))
+    {
+        return;
+    }
+    let steady_at = claims.iter().map(|task| {
+        let started = task.started_at.unwrap_or(task.status.since);
+        let proof = crash_loop(state, started, task).map_or(GOOD_RUN, |it| it.recovery);
+        state.clock_steps().deadline(started, proof.max(service.spec.update.monitor))
+    });
+    if steady_at.max().is_some_and(|at| draft.is_due(at)) {
+        complete(service, status, draft);
+    }
 }
 
 fn going_on(service: &Service) -> Option<(&UpdateStatus, &UpdateConfig)> {
@@ -379,15 +407,15 @@ fn stop(
 }
 
 fn complete(service: &Service, status: &UpdateStatus, draft: &mut Draft<'_>) {
-    let (state, message) = if status.state == UpdateState::Updating {
+    let (state, message) = if matches!(status.state, UpdateState::Updating | UpdateState::Paused) {
         (UpdateState::Completed, "update completed")
     } else {
         (UpdateState::RollbackCompleted, "rollback completed")
     };
     // No task records a failed pull, so its reason stays in the message.
-    let message = match status.message.split_once(PULL_FAILED) {
-        Some((_, reason)) if state == UpdateState::RollbackCompleted => {
-            format!("{message}: {PULL_FAILED}{reason}")
+    let message = match Step::decode(&status.message) {
+        Some((step @ Step::PullFailed, reason)) if state == UpdateState::RollbackCompleted => {
+            format!("{message}: {}", step.encode(reason))
         }
         _ => message.to_owned(),
     };

@@ -10,10 +10,8 @@ use super::{current, has_room, holds, is_eligible};
 use crate::{
     scheduler::filter,
     view::{Board, View},
+    waits::Step,
 };
-
-/// How the reason for a failed pull begins.
-pub(crate) const PULL_FAILED: &str = "failed to pull ";
 
 /// Whether a running task may be replaced.
 #[derive(Debug, PartialEq, Eq)]
@@ -68,7 +66,7 @@ impl<'v, 'a> Gate<'v, 'a> {
             PrefetchState::Done => Readiness::Ready,
             PrefetchState::Failed(reason) => {
                 let (image, node) = (&reference.name, node.name());
-                Readiness::Failed(format!("{PULL_FAILED}{image} on {node}: {reason}"))
+                Readiness::Failed(Step::PullFailed.encode(&format!("{image} on {node}: {reason}")))
             }
         }
     }

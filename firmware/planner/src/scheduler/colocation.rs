@@ -225,7 +225,8 @@ impl<'a> Group<'a> {
             }
             Err(wait) => {
                 group.anticipate(state, service);
-                group.wait = Some(wait).filter(|wait| !matches!(wait, Wait::Blocked(_)));
+                group.wait =
+                    Some(wait).filter(|wait| matches!(wait, Wait::Brief(_) | Wait::Until(_)));
             }
         }
         let fixed = claims(state, service).filter(|it| it.is_alive() && !is_movable(service, it));

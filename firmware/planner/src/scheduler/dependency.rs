@@ -10,13 +10,27 @@ use bramble_cluster::{
     Change, ClusterState, DesiredState, SCHEDULE_LABEL, Service, ServiceMode, Task, TaskState,
 };
 
-use crate::orchestrator::update::{is_going_on, runs_the_same};
+use crate::{
+    orchestrator::update::{is_going_on, runs_the_same},
+    volumes::location::Wait,
+};
 
 /// The label that names other services and what is to be true of them: `started`, `healthy`, `done`.
 const DEPENDS_LABEL: &str = "bramble.depends-on";
 
+/// The services that a service depends on, or whose network it shares.
+pub(crate) fn needed<'a>(
+    state: &'a ClusterState,
+    service: &'a Service,
+) -> impl Iterator<Item = &'a Service> {
+    let words =
+        service.spec.labels.get(DEPENDS_LABEL).into_iter().flat_map(|it| it.split_whitespace());
+    let named = words.filter_map(|word| state.service_by_name(word.split('=').next()?));
+    named.chain(state.network_owner(&service.spec.task))
+}
+
 /// Describes a service's unmet dependency.
-pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String> {
+pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<Wait> {
     let needed = service.spec.labels.get(DEPENDS_LABEL)?;
     let has_run = state.tasks_of(service.id).any(|task| has_started(service, task));
     if has_run && !is_redeployed(state, service) {
@@ -27,7 +41,8 @@ pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String>
     needed.split_whitespace().find_map(|needed| {
         let (name, condition) = needed.split_once('=').unwrap_or((needed, "started"));
         let Some(other) = state.service_by_name(name) else {
-            return (!is_resuming).then(|| format!("waits for {name}, which does not exist"));
+            return (!is_resuming)
+                .then(|| Wait::Outage(format!("waits for {name}, which does not exist")));
         };
         if is_resuming && other.spec.mode == (ServiceMode::Replicated { replicas: 0 }) {
             return None;
@@ -50,7 +65,10 @@ pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String>
             "healthy" => (tasks.any(|task| state.runs(task)), "to be healthy"),
             _ => (tasks.any(|task| has_started(other, task)), "to start"),
         };
-        (!is_met).then(|| format!("waits for {name} {what}"))
+        let is_off =
+            other.is_stopped || other.spec.mode == (ServiceMode::Replicated { replicas: 0 });
+        let wait = if is_off { Wait::Outage } else { Wait::Step };
+        (!is_met).then(|| wait(format!("waits for {name} {what}")))
     })
 }
 
@@ -92,7 +110,7 @@ pub(crate) fn may_be_met_by(change: &Change<'_, Service>) -> bool {
 }
 
 /// Whether a service has completed.
-fn is_done(state: &ClusterState, service: &Service) -> bool {
+pub(crate) fn is_done(state: &ClusterState, service: &Service) -> bool {
     let completed = state.tasks_of(service.id).filter(|task: &&std::sync::Arc<Task>| {
         task.status.state == TaskState::Complete && task.spec_version == service.spec_version
     });

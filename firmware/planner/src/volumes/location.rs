@@ -31,8 +31,12 @@ pub(crate) struct Location {
 /// Why a task gets no node now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Wait {
-    /// The reason, for the operator.
+    /// No node suits it, for this reason.
     Blocked(String),
+    /// Its data or a dependency is unavailable.
+    Outage(String),
+    /// A normal step comes first, such as the start of a dependency or the move of a volume.
+    Step(String),
     /// The same for a wait that normally ends within milliseconds.
     Brief(String),
     /// Until this instant.
@@ -53,11 +57,11 @@ pub(crate) struct Locator<'a> {
 impl<'a> Locator<'a> {
     pub(crate) fn locate(&self, now: Timestamp) -> Result<Location, Wait> {
         if let Some(path) = self.state.abandoned_path(self.spec) {
-            return Err(Wait::Blocked(format!("waits for {path}, which is being converted")));
+            return Err(Wait::Step(format!("waits for {path}, which is being converted")));
         }
         let mut disks = self.state.disks_of(self.spec);
         if let Some(outage) = disks.find_map(|(name, disk)| self.state.disk_outage(name, disk)) {
-            return Err(Wait::Blocked(outage));
+            return Err(Wait::Outage(outage));
         }
         let sources = self.volumes.sources(self.service, self.spec, self.slot);
         let Some(first) = sources.first() else { return Ok(Location::default()) };
@@ -114,7 +118,12 @@ impl<'a> Locator<'a> {
                 source.name
             )));
         }
-        blockage(self.state, source, volume).map_or(Ok(()), |reason| Err(Wait::Blocked(reason)))
+        let Some(reason) = blockage(self.state, source, volume) else { return Ok(()) };
+        Err(match volume.replication {
+            None if source.mount.replicated_size().is_some() => Wait::Blocked(reason),
+            _ if self.state.volume_outage(volume).is_some() => Wait::Outage(reason),
+            _ => Wait::Step(reason),
+        })
     }
 
     /// A node has one volume per name, so a new one avoids the nodes that keep an outdated copy.
@@ -141,7 +150,7 @@ impl<'a> Locator<'a> {
             return Ok(Location { preferred: vec![[node].into()], ..Location::default() });
         }
         if self.state.member(node).is_none() {
-            return Err(Wait::Blocked(format!(
+            return Err(Wait::Outage(format!(
                 "waits for volume {}: its node is no longer in the cluster; update or remove \
                  node {} and restore it, or set the label {VOLUME_LABEL}=leave to start empty",
                 source.name, outdated.description.hostname
@@ -155,7 +164,7 @@ impl<'a> Locator<'a> {
         let Some(first) = volumes.first() else { return Ok(()) };
         let (name, host) = (&first.copy.name, &first.hostname);
         if volumes.iter().any(|volume| volume.migration.is_some()) {
-            return Err(Wait::Blocked(format!("waits for volume {name}, which is being moved")));
+            return Err(Wait::Step(format!("waits for volume {name}, which is being moved")));
         }
         let available = volumes.iter().filter(|it| self.state.volume_outage(it).is_none());
         let mut nodes: BTreeSet<NodeId> = available.map(|volume| volume.node).collect();
@@ -165,7 +174,7 @@ impl<'a> Locator<'a> {
         }
         if nodes.is_empty() {
             return Err(match self.state.volume_outage(first).filter(|_| !first.is_new()) {
-                Some(outage) => Wait::Blocked(outage),
+                Some(outage) => Wait::Outage(outage),
                 None => Wait::Brief(format!("locating volume {name}")),
             });
         }
@@ -176,7 +185,7 @@ impl<'a> Locator<'a> {
                 && self.volumes.bound(other, &self.service.spec.name, self.slot).is_some()
                 && first.nodes().any(|node| others.contains(&node));
             if nodes.is_empty() && is_following {
-                return Err(Wait::Blocked(format!(
+                return Err(Wait::Step(format!(
                     "waits for volumes {other} and {name} to have the same primary"
                 )));
             }
@@ -224,7 +233,7 @@ impl<'a> Locator<'a> {
                 && (is_used || (it.copy.is_shared && self.state.awaits_restore(it)))
         });
         match former.find_map(|volume| self.state.volume_outage(volume)) {
-            Some(outage) if !self.service.spec.may_leave_volumes() => Err(Wait::Blocked(outage)),
+            Some(outage) if !self.service.spec.may_leave_volumes() => Err(Wait::Outage(outage)),
             _ => Ok(()),
         }
     }

@@ -10,7 +10,10 @@ use std::{
 
 use bramble_cluster::{BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupHistory, BackupRule};
 use bramble_containers::{BackupRecord, now};
-use bramble_planner::backup::{is_overdue, record_attempt};
+use bramble_planner::{
+    backup::{is_overdue, record_attempt},
+    problems::Warning,
+};
 use tokio::{task::JoinHandle, time::sleep};
 
 use super::{
@@ -25,7 +28,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Backups {
     /// Runs scheduled backups forever, and passes the current health warnings to `report`.
-    pub async fn run(self, report: impl Fn(Vec<String>) + Send + Sync) -> Infallible {
+    pub async fn run(self, report: impl Fn(Vec<Warning>) + Send + Sync) -> Infallible {
         let schedule = async {
             let mut workers = BTreeMap::new();
             loop {
@@ -36,7 +39,7 @@ impl Backups {
         let reporting = async {
             loop {
                 self.state.status_changed.notified().await;
-                report(self.state.warnings());
+                report(self.state.conditions());
             }
         };
         tokio::select! {

@@ -8,7 +8,10 @@ use std::{
 };
 
 use bramble_cluster::{BackupHistory, Metric, Timestamp, VolumeId};
-use bramble_planner::backup::ServiceRules;
+use bramble_planner::{
+    backup::ServiceRules,
+    problems::{About, Warning},
+};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedMutexGuard};
 
@@ -90,8 +93,13 @@ impl BackupState {
 
     /// A health warning for each volume whose backup has failed, is overdue or does not protect it.
     pub fn warnings(&self) -> Vec<String> {
+        self.conditions().into_iter().map(|warning| warning.text).collect()
+    }
+
+    pub(super) fn conditions(&self) -> Vec<Warning> {
         let stacks = self.saved().stacks.clone().into_iter().filter_map(|(stack, history)| {
-            Some(format!("stack {stack} is not backed up as a whole: {}", history.error?))
+            let text = format!("stack {stack} is not backed up as a whole: {}", history.error?);
+            Some(About::StackBackup(stack).warning(text))
         });
         lock(&self.statuses).iter().filter_map(Status::warning).chain(stacks).collect()
     }

@@ -1,6 +1,7 @@
 //! The health of a volume's backups, as a warning and as metrics.
 
 use bramble_cluster::{BACKUP_TARGET_LABEL, BackupHistory, Metric, whole};
+use bramble_planner::problems::{About, Warning};
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Status {
@@ -18,14 +19,15 @@ impl Status {
         Self { volume: volume.to_owned(), history, ..Self::default() }
     }
 
-    pub(super) fn warning(&self) -> Option<String> {
-        self.failure().or_else(|| {
-            Some(format!(
+    pub(super) fn warning(&self) -> Option<Warning> {
+        let failure = self.failure().map(|text| About::Backup(self.volume.clone()).warning(text));
+        failure.or_else(|| {
+ Some(About::Unprotected(self.volume.clone()).warning(format!(
                 "volume {} is not protected: {}; set {BACKUP_TARGET_LABEL} to another node, disk or \
                  share",
                 self.volume,
                 self.risk.as_ref()?
-            ))
+            )))
         })
     }
 

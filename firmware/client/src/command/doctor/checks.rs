@@ -8,7 +8,8 @@ use super::survey::{Failure, Survey, SurveyedNode};
 use crate::command::human;
 
 /// Checks of the cluster as a whole.
-const CLUSTER_CHECKS: &[fn(&Survey) -> Vec<Finding>] = &[leader, versions, node_states, services];
+const CLUSTER_CHECKS: &[fn(&Survey) -> Vec<Finding>] =
+    &[leader, versions, problems, node_states, services];
 /// Checks of how a node responded.
 const CONTACT_CHECKS: &[fn(&SurveyedNode) -> Vec<Finding>] = &[reachability, clock];
 /// Checks of one node's report.
@@ -76,10 +77,31 @@ fn versions(survey: &Survey) -> Vec<Finding> {
     )]
 }
 
+fn problems(survey: &Survey) -> Vec<Finding> {
+    let all = survey.cluster.iter().flat_map(|cluster| &cluster.problems);
+    let findings = all.map(|problem| {
+        let effects = problem.consequences.iter().map(|it| format!(" {}.", it.text));
+        let text = format!("{}. {}{}", problem.title, problem.cause, String::from_iter(effects));
+        let step = problem.remedies.first().map(|it| format!("run `{}`", it.command));
+        finding(text, step.as_deref().unwrap_or("no action is needed"))
+    });
+    findings.collect()
+}
+
+/// Whether [`problems`] covers an object. It omits a service that is starting, and everything in
+/// the report of an earlier release.
+fn is_explained(survey: &Survey, kind: &str, name: &str) -> bool {
+    let all = survey.cluster.iter().flat_map(|cluster| &cluster.problems);
+    all.flat_map(|it| it.subjects()).any(|it| it.kind == kind && it.name == name)
+}
+
 fn node_states(survey: &Survey) -> Vec<Finding> {
     let mut findings = Vec::new();
     for node in survey.cluster.iter().flat_map(|cluster| &cluster.nodes) {
         let name = &node.hostname;
+        if is_explained(survey, "node", name) {
+            continue;
+        }
         if node.state != "ready" {
             let problem = format!("node {name} is {}", node.state);
             findings.push(finding(problem, format!("run `bramble why {name}`")));
@@ -97,6 +119,9 @@ fn services(survey: &Survey) -> Vec<Finding> {
     let mut findings = Vec::new();
     for service in survey.cluster.iter().flat_map(|cluster| &cluster.services) {
         let (name, running, desired) = (&service.name, service.running, service.desired);
+        if is_explained(survey, "service", name) {
+            continue;
+        }
         if running < desired && !service.is_job {
             let problem = format!("service {name} runs {running} of {desired} tasks");
             findings.push(finding(problem, format!("run `bramble why {name}`")));
@@ -140,7 +165,7 @@ fn membership(report: &NodeReport) -> Vec<Finding> {
     } else if membership.is_discovering {
         vec![finding(
             "it has not joined a cluster yet",
-            "compare the key or token in its bramble.toml, or run `bramble node admit` on a member",
+            "compare the key or token in its bramble.toml, or run `bramble node approve` on a member",
         )]
     } else {
         Vec::new()

@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use bramble_api_types::{self as types, task::Task};
 use bramble_cluster::SCHEDULE_LABEL;
+use bramble_planner::waits::{Step, TaskWait};
 use clap::Args;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
@@ -27,12 +28,6 @@ const FAILURES: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The number of services in one request, which bounds the length of its URL.
 const BATCH_SIZE: usize = 100;
-/// The status message of a rolling update while the cluster holds updates.
-const ON_HOLD: &str = "updates are on hold";
-/// How the status message of an update that waits for its image begins.
-const PULLING: &str = "pulling ";
-/// Introduces the reason for a failed pull in a status message.
-const PULL_FAILED: &str = "failed to pull ";
 
 /// How far a service is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -179,7 +174,7 @@ impl Way {
                 self.bar.set_length(wanted);
                 self.bar.set_position(running);
                 let trouble = trouble.unwrap_or_default();
-                self.has_pulled |= trouble.starts_with(PULLING);
+                self.has_pulled |= Step::of(&trouble) == Some(Step::Pulling);
                 if trouble != self.trouble && !trouble.is_empty() {
                     said = Some(format!("service {}: {trouble}", self.name));
                 }
@@ -293,13 +288,8 @@ fn judge(
         let last = failed.max_by(|one, other| one.created_at.cmp(&other.created_at));
         last.map(|task| task.status.err.clone())
     };
-    let finds_no_board = |task: &types::task::Task| {
-        // A task waiting for a dependency starts when the dependency does.
-        let error = &task.status.err;
-        task.status.state == "pending" && !error.is_empty() && !error.starts_with("waits for ")
-    };
     let is_failing = of_now().filter(|task| has_failed(task)).count() >= FAILURES
-        || of_now().any(finds_no_board)
+        || of_now().any(is_unplaceable)
         || of_now().any(|task| task.status.state == "starting" && !task.status.err.is_empty());
     if awaits_schedule(service, tasks, current) {
         return Progress::There { wanted: 0 };
@@ -320,19 +310,32 @@ fn judge(
     }
     let finished = latest().filter(|task| has_finished(task)).count() as u64;
     if running + finished == wanted && !is_rolling && !leftover {
-        if message.contains(PULL_FAILED) {
+        if Step::of(message) == Some(Step::PullFailed) {
             return Progress::RolledBack { wanted, reason: message.to_owned() };
         }
         return Progress::There { wanted };
     }
-    let trouble = if message == ON_HOLD {
-        Some(format!("{ON_HOLD}: resume them with `bramble cluster update --hold-updates=false`"))
-    } else if message.starts_with(PULLING) || message.starts_with(PULL_FAILED) {
-        Some(message.to_owned())
-    } else {
-        trouble()
+    let trouble = match Step::of(message) {
+        Some(Step::Held) => Some(format!(
+            "{message}: resume them with `bramble cluster update --hold-updates=false`"
+        )),
+        Some(Step::Pulling | Step::PullFailed) => Some(message.to_owned()),
+        None => trouble(),
     };
     Progress::Going { running, wanted, trouble, is_failing }
+}
+
+/// A task that waits for a dependency or a volume is not unplaceable.
+fn is_unplaceable(Task { status, .. }: &Task) -> bool {
+    match &status.wait {
+        Some(wait) => wait == TaskWait::Unplaceable.name(),
+        // Earlier releases report only the text.
+        None => {
+            status.state == "pending"
+                && !status.err.is_empty()
+                && !status.err.starts_with("waits for ")
+        }
+    }
 }
 
 /// Whether a scheduled job has not run since it was created or edited.

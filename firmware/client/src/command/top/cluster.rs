@@ -17,6 +17,8 @@ pub(super) struct Cluster {
     pub(super) has_quorum: bool,
     /// The problems, unless the leader is too old to report them.
     pub(super) problems: Option<Vec<Problem>>,
+    /// The same, grouped by cause. An older leader reports none.
+    pub(super) conditions: Vec<bramble_api_types::problem::Problem>,
     /// The nodes. All maps are keyed by ID.
     pub(super) boards: BTreeMap<String, Node>,
     /// Sensor readings per node.
@@ -43,7 +45,8 @@ impl Cluster {
         for (key, value) in change.put {
             match split(&key) {
                 ("cluster", _) => {
-                    let live::Cluster { has_quorum, problems, .. } = read(&value)?;
+                    let live::Cluster { has_quorum, problems, conditions, .. } = read(&value)?;
+                    self.conditions = conditions.unwrap_or_default();
                     (self.has_quorum, self.problems) = (has_quorum, problems);
                 }
                 ("board", id) => drop(self.boards.insert(id.to_owned(), read(&value)?)),
@@ -90,7 +93,12 @@ impl Cluster {
         if !self.has_quorum {
             wrong.push("no leader, changes are blocked".to_owned());
         }
-        for group in self.labels().chunk_by(|one, other| one.1 == other.1) {
+        wrong.extend(self.conditions.iter().map(|it| match it.consequences.len() {
+            0 => it.title.clone(),
+            count => format!("{} ({})", it.title, counted(count, "consequence")),
+        }));
+        let labels = if self.conditions.is_empty() { self.labels() } else { Vec::new() };
+        for group in labels.chunk_by(|one, other| one.1 == other.1) {
             let names: Vec<_> = group.iter().map(|(name, _)| *name).collect();
             wrong.push(format!("{} {}", names.join(", "), group[0].1));
         }

@@ -10,6 +10,7 @@ use bramble_cluster::{
     ClusterState, Command, Digest, Feature, ImageReference, Stack, UpdateSettings, UpdateWindow,
     Version,
 };
+use bramble_planner::problems::{About, Warning};
 use bramble_planner::updates::schedule::{
     Candidate, Decision, blocker, decide, format_window, parse_window, record,
 };
@@ -84,9 +85,10 @@ pub async fn set(
 /// If the manager stops.
 pub async fn run(
     control: Arc<Control>,
-    warn: impl Fn(Vec<String>) + Sync,
+    warn: impl Fn(Vec<Warning>) + Sync,
 ) -> Result<Infallible, ControlError> {
-    leader_loop::run(&control.cluster, "unattended updates", &warn, || {
+    let fail = |texts| warn(Warning::plain(texts));
+    leader_loop::run(&control.cluster, "unattended updates", &fail, || {
         lead(&control, &warn).boxed()
     })
     .await
@@ -94,7 +96,7 @@ pub async fn run(
 
 async fn lead(
     control: &Arc<Control>,
-    warn: &impl Fn(Vec<String>),
+    warn: &impl Fn(Vec<Warning>),
 ) -> Result<Infallible, ControlError> {
     let (mut states, mut checks) =
         (control.cluster.states.clone(), BTreeMap::<String, Check>::new());
@@ -105,7 +107,8 @@ async fn lead(
             if stack.updates.window.is_some() {
                 let mut check = earlier.remove(&stack.name).unwrap_or_default();
                 check.advance(control, &stack.name, inputs(&state, stack)).boxed().await?;
-                warnings.extend(check.warning(&state, stack));
+                let about = About::StackUpdate(stack.name.clone());
+                warnings.extend(check.warning(&state, stack).map(|text| about.warning(text)));
                 checks.insert(stack.name.clone(), check);
             }
         }

@@ -116,7 +116,9 @@ fn a_scheduled_job_has_converged_before_its_first_run() {
 #[test]
 fn a_held_update_is_explained() {
     let mut held = service(1, 1, "updating");
-    held.update_status.get_or_insert_default().message = ON_HOLD.to_owned();
+    held.update_status.get_or_insert_default().message = Step::Held.encode("");
     let progress = judge(&held, &[], &BTreeSet::new());
-    assert!(matches!(progress, Progress::Going { trouble: Some(it), .. } if it.contains(ON_HOLD)));
+    assert!(
+        matches!(progress, Progress::Going { trouble: Some(it), .. } if it.contains("on hold"))
+    );
 }

@@ -1,0 +1,235 @@
+//! Problems: what needs the administrator's attention, with one entry for each cause.
+//!
+//! [`crate::health`] lists the symptoms of each object. This module attributes them, and the nodes'
+//! [`Warning`]s, to their causes and chooses remedies.
+//!
+//! # Invariants
+//! - Keys and start times follow from the replicated state, so an election changes neither.
+//! - A key appears once, as a problem or as a consequence.
+//! - A service that is only starting, updating or moving has no problem.
+//! - Only [`Problem::detail`] can quote a container's output.
+
+mod node;
+mod remedy;
+mod service;
+mod subject;
+mod topic;
+mod volume;
+mod warning;
+
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    time::Duration,
+};
+
+use bramble_cluster::{ClusterState, NodeId, NodeState, TaskId, Timestamp};
+
+pub use self::{
+    remedy::{Action, Remedy},
+    service::{failed_update_task, is_failover},
+    subject::{Subject, SubjectKind},
+    warning::{About, CONDITIONS_LABEL, Onsets, Warning},
+};
+
+/// How long a node that has started, or a new leader, may take to raise its warnings again.
+pub const SETTLE: Duration = Duration::from_secs(90);
+
+/// One cause, with everything that follows from it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Problem {
+    /// Identifies it while it lasts. A failing service keeps its key when its kind changes.
+    pub key: String,
+    /// What is wrong, as the identifier in JSON.
+    pub kind: &'static str,
+    /// The object at fault.
+    pub subject: Subject,
+    /// How urgent it is.
+    pub severity: Severity,
+    /// When it began.
+    pub since: Timestamp,
+    /// A short headline.
+    pub title: String,
+    /// The explanation, in sentences.
+    pub cause: String,
+    /// The error of a task, or empty.
+    pub detail: String,
+    /// What can be done, best first.
+    pub remedies: Vec<Remedy>,
+    /// The problems that it causes.
+    pub consequences: Vec<Consequence>,
+    /// Its page in the dashboard, as a URL fragment.
+    pub link: String,
+    /// The task whose log shows the cause.
+    pub task: Option<TaskId>,
+    /// Whether it is an expected part of maintenance or of a recovery.
+    pub is_planned: bool,
+    /// Where it was observed.
+    pub reporter: Reporter,
+}
+
+/// A problem that ends with its cause.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Consequence {
+    /// The key that it would have alone.
+    pub key: String,
+    /// The affected object.
+    pub subject: Subject,
+    /// A short headline.
+    pub text: String,
+}
+
+/// How urgent a problem is, most urgent first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Something is down, or data is in danger.
+    Critical,
+    /// Something needs attention soon.
+    Warning,
+    /// No action is needed.
+    Info,
+}
+
+/// Where a problem was observed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reporter {
+    /// It follows from the cluster state.
+    State,
+    /// On a node.
+    Node(NodeId),
+    /// By a controller on the leader.
+    Leader,
+}
+
+/// A problem, and the keys of those that would explain it, most likely first.
+struct Finding {
+    problem: Problem,
+    causes: Vec<String>,
+}
+
+impl Severity {
+    /// The identifier in JSON.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+            Self::Info => "info",
+        }
+    }
+}
+
+impl Problem {
+    /// A critical problem under its subject's key, yet to be described.
+    fn new(kind: &'static str, subject: Subject, since: Timestamp) -> Self {
+        Self {
+            key: subject.key(),
+            kind,
+            link: subject.link(),
+            subject,
+            severity: Severity::Critical,
+            since,
+            title: String::new(),
+            cause: String::new(),
+            detail: String::new(),
+            remedies: Vec::new(),
+            consequences: Vec::new(),
+            task: None,
+            is_planned: false,
+            reporter: Reporter::State,
+        }
+    }
+
+    fn absorb(&mut self, effect: Self) {
+        self.severity = self.severity.min(effect.severity);
+        let restores = effect.remedies.into_iter().filter(|it| it.action == Action::RestoreVolume);
+        self.remedies.extend(restores);
+        let Self { key, subject, title: text, .. } = effect;
+        self.consequences.push(Consequence { key, subject, text });
+    }
+}
+
+/// All problems of the cluster, most urgent first.
+pub fn list(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
+    let mut findings = service::findings(state, now);
+    findings.extend(state.nodes().values().filter_map(|it| node::finding(state, now, it)));
+    findings.extend(state.volumes().all().values().filter_map(|it| volume::finding(state, it)));
+    findings.extend(warning::findings(state));
+    let mut problems = group(findings);
+    for problem in problems.iter_mut().filter(|it| it.is_planned) {
+        problem.severity = Severity::Info;
+        problem.remedies.clear();
+    }
+    problems.sort_by_cached_key(|it| (it.severity, it.subject.kind, it.title.clone()));
+    problems
+}
+
+/// The problem of a cluster without a leader, which its state cannot record.
+pub fn no_quorum(state: &ClusterState, since: Timestamp) -> Problem {
+    Problem {
+        key: "no_quorum/cluster".to_owned(),
+        title: "The cluster has lost its quorum".to_owned(),
+        cause: "Too few managers are reachable, so nothing can be changed or moved to another \
+                node. Check the power and network of the other nodes."
+            .to_owned(),
+        remedies: vec![Remedy::inspect("Show nodes", "cluster info")],
+        link: "#/nodes".to_owned(),
+        ..Problem::new("no_quorum", Subject::cluster(state), since)
+    }
+}
+
+/// Whether a key that is absent from [`list`] has recovered, as opposed to being unknown for now.
+pub fn is_settled(state: &ClusterState, now: Timestamp, leading_for: Duration, key: &str) -> bool {
+    let mut parts = key.split('/');
+    match (parts.next(), parts.next().unwrap_or_default(), parts.next()) {
+        (Some("service"), id, None) => (id.parse().ok())
+            .and_then(|id| state.service(id))
+            .is_none_or(|it| service::is_steady(state, now, it)),
+        (_, _, None) => true,
+        (_, warning::SHARED, Some(_)) => leading_for >= SETTLE,
+        (_, id, Some(_)) => id.parse().ok().and_then(|id| state.member(id)).is_none_or(|node| {
+            node.status.state == NodeState::Ready && now.since(node.status.since) >= SETTLE
+        }),
+    }
+}
+
+/// Merges findings with the same key, and moves each beneath its root cause.
+fn group(findings: Vec<Finding>) -> Vec<Problem> {
+    let mut all = BTreeMap::<String, Finding>::new();
+    for finding in findings {
+        match all.entry(finding.problem.key.clone()) {
+            Entry::Vacant(entry) => drop(entry.insert(finding)),
+            Entry::Occupied(entry) => {
+                let first = &mut entry.into_mut().problem;
+                first.since = first.since.min(finding.problem.since);
+                first.cause.extend([" ", &finding.problem.cause]);
+            }
+        }
+    }
+    let mut parents = BTreeMap::new();
+    for (key, finding) in &all {
+        // Services can depend on each other in a cycle.
+        let explains = |cause: &&String| all.contains_key(*cause) && root(&parents, cause) != key;
+        if let Some(cause) = finding.causes.iter().find(explains) {
+            parents.insert(key.clone(), cause.clone());
+        }
+    }
+    let mut effects = Vec::from_iter(parents.keys().filter_map(|key| all.remove(key)));
+    effects.sort_by_cached_key(|Finding { problem, .. }| {
+        (problem.severity, problem.subject.kind, problem.title.clone())
+    });
+    for effect in effects {
+        if let Some(cause) = all.get_mut(root(&parents, &effect.problem.key)) {
+            cause.problem.absorb(effect.problem);
+        }
+    }
+    all.into_values().map(|finding| finding.problem).collect()
+}
+
+fn root<'a>(parents: &'a BTreeMap<String, String>, mut key: &'a str) -> &'a str {
+    while let Some(parent) = parents.get(key) {
+        key = parent;
+    }
+    key
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,96 @@
+//! What can be done about a problem: a button in the dashboard, and a command in the CLI.
+
+use bramble_cluster::Node;
+use serde::Serialize;
+
+/// One thing to do about a problem.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Remedy {
+    /// What to do.
+    pub action: Action,
+    /// The ID of the node, or the name of the other object, to do it to.
+    pub target: String,
+    /// The text of its button.
+    pub label: String,
+    /// The command, quoted for a shell.
+    pub command: String,
+}
+
+/// The type of a [`Remedy`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    /// Read a service's log.
+    ViewLogs,
+    /// Edit the files in a volume.
+    EditFiles,
+    /// Replace a service's tasks.
+    RestartService,
+    /// Return a service to its previous specification.
+    RollbackService,
+    /// Return a stack to an earlier revision.
+    RollbackStack,
+    /// Change a stack's Compose file.
+    EditStack,
+    /// Restore a volume from a backup.
+    RestoreVolume,
+    /// Run a volume's scheduled backup.
+    BackUpVolume,
+    /// Remove a node from the cluster.
+    RemoveNode,
+    /// Let a node run tasks again.
+    ActivateNode,
+    /// Remove a node's unused images.
+    PruneImages,
+    /// Read a node's log.
+    ViewNodeLogs,
+    /// Open the problem's page.
+    Inspect,
+}
+
+impl Remedy {
+    pub(super) fn new(action: Action, name: &str) -> Self {
+        let word = quoted(name);
+        let (label, arguments): (&str, _) = match action {
+            Action::ViewLogs => ("View logs", format!("logs --tail 50 {word}")),
+            Action::EditFiles => {
+                (&format!("Edit files in {name}"), format!("volume files ls {word}:"))
+            }
+            Action::RestartService => ("Restart", format!("service restart {word}")),
+            Action::RollbackService => ("Roll back", format!("service rollback {word}")),
+            Action::RollbackStack => ("Roll back", format!("stack rollback {word}")),
+            Action::EditStack => ("Edit the Compose file", format!("stack export {word}")),
+            Action::RestoreVolume => {
+                (&format!("Restore {name}"), format!("volume restore {word} --latest"))
+            }
+            Action::BackUpVolume => ("Back up now", format!("volume backup {word} --now")),
+            Action::RemoveNode => ("Remove the node", format!("node rm {word}")),
+            Action::ActivateNode => {
+                (&format!("Activate {name}"), format!("node update --availability active {word}"))
+            }
+            Action::PruneImages => {
+                ("Remove unused images", format!("image prune --all --node {word}"))
+            }
+            Action::ViewNodeLogs => ("View the node's log", format!("node logs {word}")),
+            Action::Inspect => ("Show details", format!("why {word}")),
+        };
+        Self { action, target: name.to_owned(), ..Self::inspect(label, &arguments) }
+    }
+
+    pub(super) fn on_node(action: Action, node: &Node) -> Self {
+        Self { target: node.id.to_string(), ..Self::new(action, &node.description.hostname) }
+    }
+
+    pub(super) fn inspect(label: &str, arguments: &str) -> Self {
+        let (label, command) = (label.to_owned(), format!("bramble {arguments}"));
+        Self { action: Action::Inspect, target: String::new(), label, command }
+    }
+}
+
+/// A name as one shell word. The name of a bind mount is an arbitrary path.
+pub(super) fn quoted(name: &str) -> String {
+    match name.chars().all(|it| it.is_ascii_alphanumeric() || "_-./".contains(it)) {
+        true => name.to_owned(),
+        false => format!("'{}'", name.replace('\'', r"'\''")),
+    }
+}

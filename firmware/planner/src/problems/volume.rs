@@ -1,0 +1,104 @@
+//! The problem of a volume that is unavailable or has lost its redundancy.
+
+use bramble_cluster::{BackupTarget, ClusterState, NodeId, NodeState, Volume, VolumeState};
+
+use super::{
+    About, Action, Finding, Problem, Remedy, Severity, Subject, SubjectKind, remedy::quoted,
+    warning,
+};
+use crate::{
+    backup::{
+        offsite::descends_from,
+        protection::{is_beside, target_of},
+    },
+    health::{self, Condition, Kind},
+};
+
+pub(super) fn finding(state: &ClusterState, volume: &Volume) -> Option<Finding> {
+    let name = &volume.copy.name;
+    let (kind, cause, inspect) = if volume.replication.is_some() {
+        let symptom = health::of_volume(state, volume)?;
+        (symptom.kind, format!("It {}.", symptom.text), Remedy::new(Action::Inspect, name))
+    } else {
+        let inspect = Remedy::inspect("Show the volume", "volume ls");
+        (Kind::VolumeUnavailable, outage(state, volume)?, inspect)
+    };
+    // The catalog has no times. A volume's condition last changed with one of its nodes or tasks.
+    let nodes = volume.nodes().filter_map(|id| {
+        state.node(id).map(|it| it.status.since).or_else(|| state.removed_nodes().get(&id).copied())
+    });
+    let users = state.services_using(volume);
+    let tasks = users.iter().flat_map(|it| state.tasks_of(it.id)).map(|it| it.created_at);
+    let since = nodes.chain(tasks).max().unwrap_or_default();
+    let mut problem = Problem::new(kind.names().0, Subject::volume(volume), since);
+    if kind == Kind::VolumeUnavailable {
+        problem.title = format!("Volume {name} is unavailable");
+        problem.remedies.extend(restore(state, volume));
+    } else {
+        problem.title = format!("Volume {name} has only one current copy");
+        problem.severity = Severity::Warning;
+    }
+    problem.cause = cause;
+    problem.remedies.push(inspect);
+    problem.is_planned = matches!(
+        Condition::of(state, volume),
+        Some((Condition::Syncing | Condition::FailingOver, _))
+    );
+    let mut causes = Vec::from_iter(volume.nodes().map(|id| SubjectKind::Node.key(id)));
+    causes.extend(state.disk_at(name).map(|_| warning::disks_key(volume.node)));
+    Some(Finding { problem, causes })
+}
+
+/// The other node that stores a volume's backups.
+pub(super) fn backup_node(state: &ClusterState, volume: &Volume) -> Option<NodeId> {
+    let BackupTarget::Volume { node: Some(name), .. } = target_of(state, volume)? else {
+        return None;
+    };
+    let mut nodes = state.nodes().values();
+    nodes.find(|node| node.has_name(&name) || node.id.to_string() == name).map(|node| node.id)
+}
+
+/// Why a plain volume that a service needs is unavailable.
+fn outage(state: &ClusterState, volume: &Volume) -> Option<String> {
+    state.volume_outage(volume).filter(|_| !volume.is_superseded && !volume.is_new())?;
+    state.services_using(volume).into_iter().find(|service| {
+        let replicas = state.replicas(service);
+        replicas.running < replicas.desired && !service.spec.may_leave_volumes()
+    })?;
+    let host = &volume.hostname;
+    let is_on_disk = volume.copy.is_mount || state.disk_at(&volume.copy.name).is_some();
+    Some(match state.member(volume.node) {
+        None => format!("It was on {host}, which is no longer in the cluster."),
+        Some(_) if volume.state != VolumeState::Missing => {
+            format!("It is on {host}, which is down.")
+        }
+        Some(node) if is_on_disk || !node.has_disk() => {
+            format!("Its disk is not connected to {host}.")
+        }
+        Some(_) => format!("It is missing from the disk of {host}."),
+    })
+}
+
+/// A restore, if the volume is backed up to a place that is still reachable.
+fn restore(state: &ClusterState, volume: &Volume) -> Option<Remedy> {
+    if volume.copy.is_path() || volume.nodes().count() > 1 {
+        return None;
+    }
+    let (name, node) = (&volume.copy.name, state.node(volume.node));
+    let is_up = |id| state.member(id).is_some_and(|it| it.status.state == NodeState::Ready);
+    let is_reachable = target_of(state, volume).is_some_and(|target| match target {
+        BackupTarget::Volume { node: Some(_), .. } => backup_node(state, volume).is_some_and(is_up),
+        _ if is_up(volume.node) => true,
+        BackupTarget::Folder(_) => false,
+        _ => node.is_none_or(|node| {
+            let exposed = About::Unprotected(name.clone());
+            !is_beside(state, node, &target) && !warning::has_reported(node, &exposed)
+        }),
+    });
+    let remedy = Remedy::new(Action::RestoreVolume, name);
+    if is_reachable {
+        return Some(remedy);
+    }
+    state.offsite()?.report.volumes.keys().find(|id| descends_from(volume, **id))?;
+    Some(Remedy { command: format!("bramble offsite restore --volume {}", quoted(name)), ..remedy })
+}

@@ -1,0 +1,293 @@
+//! Health warnings: faults that only a node can observe. It publishes them in an engine label.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bramble_cluster::{
+    ClusterState, Node, NodeId, NodeState, PROBLEMS_LABEL, StackOwner, Timestamp, limits,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{
+    Action, Finding, Problem, Remedy, Reporter, SETTLE, Severity, Subject, SubjectKind,
+    remedy::quoted,
+    topic::{Scope, Topic},
+    volume::backup_node,
+};
+use crate::why::words::because;
+
+/// The engine label with a node's health warnings as JSON. [`PROBLEMS_LABEL`] has only their texts.
+pub const CONDITIONS_LABEL: &str = "board.conditions";
+/// Replaces the node in the key of a warning that does not depend on which node raises it.
+pub(super) const SHARED: &str = "cluster";
+/// The part of an object's name that a key includes.
+const NAME_BYTES_MAX: usize = 300;
+
+/// A health warning.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Warning {
+    /// The condition.
+    pub about: About,
+    /// Its description.
+    pub text: String,
+}
+
+/// The condition behind a warning, with the name of its object.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum About {
+    /// The source of the warning identifies it.
+    #[default]
+    Source,
+    /// A volume is missing or faulty.
+    Volume(String),
+    /// A volume's backup has failed or is overdue.
+    Backup(String),
+    /// A volume's backups would be lost with it.
+    Unprotected(String),
+    /// A stack's backup has failed.
+    StackBackup(String),
+    /// A stack's unattended update has failed.
+    StackUpdate(String),
+    /// A certificate was not issued or renewed.
+    Certificate(String),
+    /// A certificate has expired.
+    ExpiredCertificate(String),
+}
+
+/// When warnings began. A new leader continues those of the previous one from this.
+#[derive(Debug, Default)]
+pub struct Onsets {
+    /// The warnings in the cluster state, by key: when each began, and when it disappeared.
+    seen: BTreeMap<String, (Timestamp, Option<Timestamp>)>,
+    /// The warnings in this node's label. A worker has no cluster state.
+    own: BTreeMap<String, Timestamp>,
+}
+
+/// An element of [`CONDITIONS_LABEL`].
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Record {
+    source: String,
+    #[serde(deserialize_with = "known_or_source")]
+    about: About,
+    since: Timestamp,
+    text: String,
+}
+
+impl Warning {
+    /// Warnings that their source identifies.
+    pub fn plain(texts: Vec<String>) -> Vec<Self> {
+        texts.into_iter().map(|text| About::Source.warning(text)).collect()
+    }
+}
+
+impl About {
+    /// A warning about this.
+    pub const fn warning(self, text: String) -> Warning {
+        Warning { about: self, text }
+    }
+}
+
+impl Onsets {
+    /// Notes the warnings in the cluster state.
+    pub fn observe(&mut self, state: &ClusterState, now: Timestamp) {
+        self.seen.retain(|_, (_, gone)| now.since(*gone.get_or_insert(now)) < SETTLE);
+        for (node, record) in current(state) {
+            self.seen.insert(record.key(node.id), (record.since, None));
+        }
+    }
+
+    /// The value of [`CONDITIONS_LABEL`] for a node's warnings and their sources. Texts are
+    /// shortened as needed, so that one warning does not displace another.
+    pub fn label<'a>(
+        &mut self,
+        node: NodeId,
+        now: Timestamp,
+        warnings: impl IntoIterator<Item = (&'a str, Warning)>,
+    ) -> Option<String> {
+        let (earlier, mut records) = (std::mem::take(&mut self.own), Vec::new());
+        for (source, Warning { about, text }) in warnings {
+            let mut record = Record { source: source.to_owned(), about, since: now, text };
+            let key = record.key(node);
+            let seen = self
+                .seen
+                .get(&key)
+                .filter(|(_, gone)| gone.is_none_or(|at| now.since(at) < SETTLE));
+            record.since =
+                *earlier.get(&key).or_else(|| seen.map(|(since, _)| since)).unwrap_or(&now);
+            self.own.insert(key, record.since);
+            records.push(record);
+        }
+        loop {
+            let label = serde_json::to_string(&records).ok()?;
+            let longest = &mut records.iter_mut().max_by_key(|it| it.text.len())?.text;
+            if CONDITIONS_LABEL.len() + label.len() <= limits::LABEL_BYTES {
+                return Some(label);
+            } else if longest.is_empty() {
+                records.pop();
+            } else {
+                longest.truncate(longest.floor_char_boundary(longest.len() / 2));
+            }
+        }
+    }
+}
+
+/// Warnings with the same key and text, as from every node of a cluster, are reported once.
+pub(super) fn findings(state: &ClusterState) -> Vec<Finding> {
+    let (mut records, mut seen) = (Vec::from_iter(current(state)), BTreeSet::new());
+    records.sort_by_key(|(_, record)| record.since);
+    records.retain(|(node, record)| seen.insert((record.key(node.id), record.text.clone())));
+    let finding = |(node, record): (&Node, Record)| Finding {
+        problem: record.problem(state, node),
+        causes: record.causes(state, node),
+    };
+    records.into_iter().map(finding).collect()
+}
+
+/// Whether a node's last report, however old, has this condition.
+pub(super) fn has_reported(node: &Node, about: &About) -> bool {
+    records(node).iter().any(|record| record.about == *about)
+}
+
+/// The key of the problem that a node cannot mount a disk.
+pub(super) fn disks_key(node: NodeId) -> String {
+    Record { source: "disks".to_owned(), ..Record::default() }.key(node)
+}
+
+/// The warnings of an unreachable node are stale.
+fn current(state: &ClusterState) -> impl Iterator<Item = (&Node, Record)> {
+    let ready =
+        state.nodes().values().filter(|it| it.status.state == NodeState::Ready && !it.has_left);
+    ready.flat_map(|node| records(node).into_iter().map(move |record| (&**node, record)))
+}
+
+/// Earlier releases publish only text.
+fn records(node: &Node) -> Vec<Record> {
+    let labels = &node.description.engine_labels;
+    let typed = labels.get(CONDITIONS_LABEL).and_then(|label| serde_json::from_str(label).ok());
+    let untyped = |text| Record { text, since: node.status.since, ..Record::default() };
+    typed.unwrap_or_else(|| Vec::from_iter(labels.get(PROBLEMS_LABEL).cloned().map(untyped)))
+}
+
+/// A newer node may report conditions that this release does not know.
+fn known_or_source<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<About, D::Error> {
+    Ok(About::deserialize(Value::deserialize(deserializer)?).unwrap_or_default())
+}
+
+impl Record {
+    /// Its kind, and the name of its object.
+    fn identity(&self) -> (&'static str, &str) {
+        match &self.about {
+            About::Source => (Topic::of(&self.source).kind, ""),
+            About::Volume(name) => ("volumes", name),
+            About::Backup(name) => ("backup_failed", name),
+            About::Unprotected(name) => ("backup_unprotected", name),
+            About::StackBackup(name) => ("stack_backup_failed", name),
+            About::StackUpdate(name) => ("stack_updates", name),
+            About::Certificate(name) | About::ExpiredCertificate(name) => ("certificates", name),
+        }
+    }
+
+    fn key(&self, node: NodeId) -> String {
+        let (kind, name) = self.identity();
+        let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
+        match Topic::of(&self.source).scope {
+            Scope::Node(_) => format!("{kind}/{node}/{name}"),
+            Scope::Cluster { .. } => format!("{kind}/{SHARED}/{name}"),
+        }
+    }
+
+    fn problem(&self, state: &ClusterState, node: &Node) -> Problem {
+        let (topic, host) = (Topic::of(&self.source), &node.description.hostname);
+        let new = |subject| Problem {
+            key: self.key(node.id),
+            severity: topic.severity,
+            cause: format!("Node {host} reports{}.", because(self.text.trim_end_matches('.'))),
+            reporter: match topic.scope {
+                Scope::Node(_) => Reporter::Node(node.id),
+                Scope::Cluster { .. } => Reporter::Leader,
+            },
+            ..Problem::new(self.identity().0, subject, self.since)
+        };
+        let (name, named) = (self.identity().1, |kind| Subject::named(kind, self.identity().1));
+        let volume = state.volumes().local(name, node.id);
+        let volume = new(volume.map_or_else(|| named(SubjectKind::Volume), Subject::volume));
+        let stack = |tab| Problem {
+            link: format!("#/stacks/{name}/{tab}"),
+            ..new(named(SubjectKind::Stack))
+        };
+        let certificate = new(named(SubjectKind::Certificate));
+        let show = |arguments: &str| Remedy::inspect("Show details", arguments);
+        let (problem, title, remedy) = match (&self.about, &topic.scope) {
+            (About::Source, Scope::Node(action)) => {
+                let title = format!("Node {host} {}", topic.title);
+                (new(Subject::node(node)), title, Remedy::on_node(*action, node))
+            }
+            (About::Source, Scope::Cluster { link, command }) => {
+                let problem = Problem { link: (*link).to_owned(), ..new(Subject::cluster(state)) };
+                (problem, topic.title.to_owned(), show(command))
+            }
+            (About::Volume(_), _) => {
+                (volume, format!("Volume {name} has a fault on {host}"), show("volume ls"))
+            }
+            (About::Backup(_), _) => {
+                let remedy = Remedy::new(Action::BackUpVolume, name);
+                (volume, format!("Volume {name} is not backed up"), remedy)
+            }
+            (About::Unprotected(_), _) => {
+                (volume, format!("The backups of {name} are not safe"), show("protection"))
+            }
+            (About::StackBackup(_), _) => {
+                let remedy = Remedy::new(Action::Inspect, name);
+                (stack("backups"), format!("Stack {name} is not backed up"), remedy)
+            }
+            (About::StackUpdate(_), _) => {
+                let remedy = show(&format!("stack updates {}", quoted(name)));
+                (stack("updates"), format!("Stack {name} was not updated"), remedy)
+            }
+            (About::Certificate(_), _) => {
+                (certificate, format!("No new certificate for {name}"), show("ingress cert ls"))
+            }
+            (About::ExpiredCertificate(_), _) => {
+                let problem = Problem { severity: Severity::Critical, ..certificate };
+                (
+                    problem,
+                    format!("The certificate for {name} has expired"),
+                    show("ingress cert ls"),
+                )
+            }
+        };
+        Problem { title, remedies: vec![remedy], ..problem }
+    }
+
+    fn causes(&self, state: &ClusterState, node: &Node) -> Vec<String> {
+        let local = |name: &str| state.volumes().local(name, node.id);
+        let target = |volume| backup_node(state, volume).map(|id| SubjectKind::Node.key(id));
+        match &self.about {
+            About::Volume(name) => {
+                let lost = local(name).filter(|it| it.replication.is_none());
+                Vec::from_iter(lost.map(|it| SubjectKind::Volume.key(it.copy.id)))
+            }
+            About::Backup(name) => Vec::from_iter(local(name).and_then(target)),
+            About::StackBackup(name) => {
+                let tasks = state.services_of(name).flat_map(|it| state.tasks_of(it.id));
+                let volumes =
+                    tasks.flat_map(|it| state.volumes().of_task(it)).filter_map(|it| it.1);
+                let causes = volumes.flat_map(|it| {
+                    let about = About::Backup(it.copy.name.clone());
+                    let own = Self { about, ..Self::default() }.key(it.node);
+                    [Some(SubjectKind::Node.key(it.node)), target(it), Some(own)]
+                });
+                causes.flatten().collect()
+            }
+            // The built-in broker is the only stack that the system owns.
+            About::Source if self.source == "mqtt" => {
+                let stacks = state.stacks().values().filter(|it| it.owner == StackOwner::System);
+                let services = stacks.flat_map(|it| state.services_of(&it.name));
+                services.map(|it| SubjectKind::Service.key(it.id)).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+}
