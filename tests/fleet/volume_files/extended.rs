@@ -10,8 +10,12 @@ const VOLUMES: &str = "http://localhost/bramble/volumes";
 #[test]
 fn running_containers_see_edits_of_every_kind_of_mount() {
     let project = &Project::new(1);
-    let host = project
-        .run("mkdir -p host/media; echo old | tee host/single host/media/film >&2; realpath host");
+    // The project is in /run, where bind mounts are not tracked.
+    let directory = tempfile::tempdir().unwrap();
+    let host = directory.path().display();
+    project.run(&format!(
+        "ln -s {host} host; mkdir host/media; echo old | tee host/single host/media/film"
+    ));
     let mounts =
         format!("./config:/config, ./one.conf:/one, {host}/single:/single, {host}/media:/media");
     project.write(
@@ -94,9 +98,26 @@ fn no_acknowledged_save_is_lost_in_a_move_or_an_overlapping_restore() {
     let response = project.run(&format!(
         "bramble volume backup app --now
          (echo late; until ls -A ../1/data/volumes | grep -q upload; do sleep 0.1; done
-          bramble volume restore app --latest >&2) | {CURL} -T - '{VOLUMES}/app/files/content?path=late'"
+          bramble volume restore app --latest >&2; echo end) | {CURL} -T - '{VOLUMES}/app/files/content?path=late'"
     ));
     assert!(response.contains("restored or removed meanwhile"), "{response}");
+}
+
+#[test]
+fn a_merge_follows_inner_links_and_mixes_no_database_with_another_journal() {
+    let project = &Project::new(1);
+    create(project, 1);
+    project.run("echo old | tee live/db live/db-wal; bramble volume backup app --now; rm live/db-wal; echo new > live/db");
+    assert_eq!(
+        project.run(&format!("{FILES} restore app: --skip-existing && cat live/db*")),
+        "new"
+    );
+    project.refused(
+        &format!("touch live/db-wal; {FILES} restore app:db --overwrite"),
+        "database in use",
+    );
+    project.run("ln -s album live/media; mkdir media album; touch media/a album/b; tar -c media/a album/b | bramble volume cp -a - app:");
+    assert_eq!(project.run("stat -c %u live/album live/album/a live/album/b"), "70\n0\n0");
 }
 
 #[test]

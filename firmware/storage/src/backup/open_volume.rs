@@ -122,21 +122,6 @@ impl OpenVolume {
         Checked { stream, check: self.stays(), unchecked_bytes: 0 }
     }
 
-    /// Repeats a failed job as long as a replicated volume grows.
-    pub(crate) fn retry_while_growing<T, E>(
-        &self,
-        job: impl Fn() -> std::result::Result<T, E>,
-    ) -> std::result::Result<T, E> {
-        let growth = self.growth();
-        loop {
-            let (before, result) = (growth.sizes(), job());
-            let grows = |(usable, _)| self.runtime.block_on(growth.grows_beyond(usable));
-            if result.is_ok() || !before.is_some_and(grows) {
-                return result;
-            }
-        }
-    }
-
     fn growth(&self) -> Growth {
         Growth { backups: self.backups.clone(), volume: Some(self.source.id) }
     }

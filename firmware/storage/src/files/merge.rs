@@ -2,9 +2,10 @@
 
 use std::{
     collections::BTreeSet,
+    ffi::OsStr,
     fs::{self, File, Metadata},
     io::{self, BufRead, BufReader, Read},
-    os::unix::fs::MetadataExt,
+    os::unix::{ffi::OsStrExt, fs::MetadataExt},
     path::Path,
 };
 
@@ -17,17 +18,22 @@ use rustix::{
 use super::{
     access::{Owner, Owners, if_supported},
     error::{FileError, Result},
-    path::{DEPTH_MAX, is_reserved},
-    root::{Identity, Place, identity},
+    path::{DEPTH_MAX, VolumePath, is_reserved},
+    root::{Identity, Place, Root, identity},
 };
 use crate::tree::{copy_attributes, path_of};
 
 /// How many conflicting files an error names.
 const NAMED_CONFLICTS: usize = 5;
+/// SQLite applies these files to whatever database has their name.
+const JOURNALS: [&str; 2] = ["-wal", "-journal"];
 const COMPARED_BYTES: usize = 64 << 10;
 
-#[derive(Debug, Default)]
-pub(super) struct Merge {
+#[derive(Debug)]
+pub(super) struct Merge<'a> {
+    pub(super) root: &'a Root,
+    /// Whether a database and its journal are kept from mixing with older ones.
+    pub(super) is_restore: bool,
     pub(super) existing: Existing,
     pub(super) owners: Owners,
     /// The files that are mounted on their own. Such a mount follows the inode, not the name.
@@ -35,7 +41,19 @@ pub(super) struct Merge {
     pub(super) outcome: RestoredFiles,
 }
 
-impl Merge {
+impl<'a> Merge<'a> {
+    /// A merge that replaces existing files.
+    pub(super) fn new(root: &'a Root) -> Self {
+        Self {
+            root,
+            is_restore: false,
+            existing: Existing::Replace,
+            owners: Owners::Keep,
+            mounted: BTreeSet::new(),
+            outcome: RestoredFiles::default(),
+        }
+    }
+
     /// Fails if [`Self::apply`] would meet a conflict. `path` names `old` in messages.
     pub(super) fn check(&self, new: Place<'_>, old: Place<'_>, path: &Path) -> Result<()> {
         let mut names = Vec::new();
@@ -68,6 +86,8 @@ impl Merge {
         let (Some(staged), Some(current)) = (new.status()?, old.status()?) else { return Ok(()) };
         if self.existing == Existing::Keep || names.len() > NAMED_CONFLICTS {
             return Ok(());
+        } else if let Some(directory) = self.linked_directory(&staged, &current, path) {
+            self.conflicts(new, Place(&directory, ".".as_ref()), path, names)?;
         } else if staged.is_dir() != current.is_dir() {
             let is = if current.is_dir() { "is" } else { "is not" };
             let path = path.display();
@@ -76,21 +96,40 @@ impl Merge {
             )));
         } else if staged.is_dir() {
             for_children(new, old, |new, old| self.conflicts(new, old, &path.join(new.1), names))?;
+        } else if self.is_restore && self.existing == Existing::Replace && has_journal(old) {
+            return Err(FileError::Conflict(format!(
+                "/{} is a database in use: restore the whole volume, or to another path",
+                path.display()
+            )));
         } else if self.existing == Existing::Refuse && !is_same((new, &staged), (old, &current))? {
             names.push(format!("/{}", path.display()));
         }
         Ok(())
     }
 
+    /// The directory that receives a staged one through a symbolic link.
+    fn linked_directory(&self, staged: &Metadata, current: &Metadata, path: &Path) -> Option<File> {
+        let link =
+            (staged.is_dir() && current.is_symlink()).then(|| VolumePath(path.to_owned()))?;
+        self.root.directory(&self.root.resolve(&link).ok()?).ok()
+    }
+
     fn merge(&mut self, new: Place<'_>, old: Place<'_>, path: &Path, user: Owner) -> Result<()> {
         let staged = new.status()?.ok_or(FileError::Missing)?;
-        let Some(current) = old.status()? else { return self.add(new, old, user) };
-        if staged.is_dir() && current.is_dir() {
+        let Some(current) = old.status()? else {
+            let is_stale =
+                self.existing != Existing::Replace && has_database(new) && has_database(old);
+            return if is_stale { Ok(()) } else { self.add(new, old, user) };
+        };
+        if let Some(directory) = self.linked_directory(&staged, &current, path) {
+            return self.merge(new, Place(&directory, ".".as_ref()), path, user);
+        } else if staged.is_dir() && current.is_dir() {
             let directory = old.directory()?;
             let user = Owner::of(&directory)?;
             for_children(new, old, |new, old| {
                 if self.owners == Owners::Archive
                     && let (Ok(from), Ok(to)) = (new.directory(), old.directory())
+                    && !is_implied(&from.metadata()?)
                 {
                     copy_attributes(&from, &to)?;
                 }
@@ -137,6 +176,26 @@ pub(super) fn rename_new(from: Place<'_>, to: Place<'_>) -> Result<()> {
         Err(Errno::INVAL) => renameat(from.0, from.1, to.0, to.1),
         result => result,
     }?)
+}
+
+/// Whether a staged directory had no entry in its archive, which would have set its time.
+fn is_implied(status: &Metadata) -> bool {
+    (status.mtime(), status.mtime_nsec()) == (status.ctime(), status.ctime_nsec())
+}
+
+fn has_journal(database: Place<'_>) -> bool {
+    JOURNALS.iter().any(|suffix| {
+        let name = [database.1.as_bytes(), suffix.as_bytes()].concat();
+        Place(database.0, OsStr::from_bytes(&name)).file().is_ok()
+    })
+}
+
+/// Whether the name is that of a journal, and its database is beside it. A staged database that is
+/// not restored stays there.
+fn has_database(journal: Place<'_>) -> bool {
+    let mut names =
+        JOURNALS.iter().filter_map(|it| journal.1.as_bytes().strip_suffix(it.as_bytes()));
+    names.any(|name| Place(journal.0, OsStr::from_bytes(name)).file().is_ok())
 }
 
 fn for_children(

@@ -15,6 +15,7 @@ use rustix::fs::FileType;
 pub use self::offsite::OffsiteFiles;
 use super::{
     error::{FileError, NOT_A_FILE, Result},
+    merge::rename_new,
     page::{Pager, kind_of, time_of},
     path::{VolumePath, text_of},
     root::Place,
@@ -88,21 +89,42 @@ impl SavedFiles {
         staging: &Staging,
         volume: &OpenVolume,
     ) -> Result<Vec<String>> {
-        let open = match self {
-            Self::Archive(open) => open,
+        let (archive, mut warnings) = match self {
+            Self::Archive(open) => {
+                let selection = Selection::find(open()?, &path.0)?.ok_or(FileError::Missing)?;
+                let archive = open()?;
+                (
+                    Download::new(None, move |output| {
+                        Ok(selection.pack(archive, ITEM.as_ref(), output)?)
+                    }),
+                    Vec::new(),
+                )
+            }
             Self::Offsite(files) => {
-                return volume.retry_while_growing(|| files.extract(path, staging));
+                let (scratch, warnings) = files.extract(path)?;
+                if scratch.reaches(staging)? {
+                    return rename_new(scratch.item(), staging.item()).map(|()| warnings);
+                }
+                (
+                    Download::new(None, move |output| {
+                        Ok(Files::of_volume(&scratch.path())?.pack(ITEM, output)?)
+                    }),
+                    warnings,
+                )
             }
         };
-        let selection = Selection::find(open()?, &path.0)?.ok_or(FileError::Missing)?;
-        let (archive, files) = (open()?, Files::of_volume(&staging.path())?);
-        let (reader, writer) = io::pipe()?;
+        let (files, (reader, writer)) = (Files::of_volume(&staging.path())?, io::pipe()?);
         // If this thread fails, its archive lacks the end marker that the extraction requires.
-        std::thread::Builder::new().name("files".to_owned()).spawn(move || {
-            selection.pack(archive, ITEM.as_ref(), BufWriter::with_capacity(CHUNK_BYTES, writer))
-        })?;
+        std::thread::Builder::new()
+            .name("files".to_owned())
+            .spawn(move || archive.write(&mut BufWriter::with_capacity(CHUNK_BYTES, writer)))?;
         let whole = Unpacking { is_whole: true, ..Unpacking::default() };
-        Ok(files.unpack_with_warnings("/", volume.pace(reader, &staging.directory), whole)?)
+        warnings.extend(files.unpack_with_warnings(
+            "/",
+            volume.pace(reader, &staging.directory),
+            whole,
+        )?);
+        Ok(warnings)
     }
 }
 

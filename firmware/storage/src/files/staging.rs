@@ -66,6 +66,11 @@ impl Staging {
         Ok(Self { directory, parent: parent.try_clone()?, name })
     }
 
+    /// Whether files can be renamed from here to `other`.
+    pub(super) fn reaches(&self, other: &Self) -> io::Result<bool> {
+        Ok(mount_of(&self.directory)? == mount_of(&other.directory)?)
+    }
+
     pub(super) fn item(&self) -> Place<'_> {
         Place(&self.directory, ITEM.as_ref())
     }

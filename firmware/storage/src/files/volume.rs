@@ -116,7 +116,7 @@ impl VolumeFiles {
             }
             read => read?.1,
         };
-        let merge = Merge { existing: Existing::Replace, ..Merge::default() };
+        let merge = Merge::new(&self.root);
         let outcome = self.commit(staging.item(), path, merge, || self.check(path, condition))?;
         Ok(SavedFile { version, warnings: outcome.warnings })
     }
@@ -143,7 +143,7 @@ impl VolumeFiles {
             (Some(_), [only]) => Place(&top, only),
             _ => staging.item(),
         };
-        let merge = Merge { existing: Existing::Replace, owners, ..Merge::default() };
+        let merge = Merge { owners, ..Merge::new(&self.root) };
         warnings.extend(self.commit(item, path, merge, || Ok(()))?.warnings);
         // The owners of new files were set after the first flush.
         syncfs(&staging.directory)?;
@@ -163,7 +163,8 @@ impl VolumeFiles {
         let warnings = backup.extract(from, &staging, &self.volume)?;
         syncfs(&staging.directory)?;
         let outcome = RestoredFiles { warnings, ..RestoredFiles::default() };
-        self.commit(staging.item(), to, Merge { existing, outcome, ..Merge::default() }, || Ok(()))
+        let merge = Merge { is_restore: true, existing, outcome, ..Merge::new(&self.root) };
+        self.commit(staging.item(), to, merge, || Ok(()))
     }
 
     /// Creates a directory and its missing parents.
@@ -253,7 +254,7 @@ impl VolumeFiles {
         &self,
         item: Place<'_>,
         path: &VolumePath,
-        mut merge: Merge,
+        mut merge: Merge<'_>,
         check: impl FnOnce() -> Result<()>,
     ) -> Result<RestoredFiles> {
         if self.root.only.is_some() && item.file().is_err() {

@@ -92,7 +92,7 @@ impl Growth {
         }
     }
 
-    pub(in crate::backup) async fn grows_beyond(&self, size: u64) -> bool {
+    async fn grows_beyond(&self, size: u64) -> bool {
         let started = Instant::now();
         while let Some((usable, requested)) = self.sizes() {
             let timeout = if requested > size { GROWTH_TIMEOUT } else { REQUEST_TIMEOUT };
@@ -105,7 +105,7 @@ impl Growth {
     }
 
     /// The usable and the requested size; `None` for a plain volume.
-    pub(in crate::backup) fn sizes(&self) -> Option<(u64, u64)> {
+    pub(super) fn sizes(&self) -> Option<(u64, u64)> {
         let map = self.backups.cluster.map();
         let replication = map.volumes.get(&self.volume?)?.replication.as_ref()?;
         Some((replication.usable_size, replication.size))

@@ -101,10 +101,7 @@ impl OffsiteFiles {
                 Ok(io::copy(&mut file, output).map(drop)?)
             })),
             FileKind::File | FileKind::Directory => {
-                let scratch = self.setup.engine.keeper().layout().volumes();
-                fs::create_dir_all(&scratch)?;
-                let staging = Staging::create(&File::open(scratch)?)?;
-                self.extract(path, &staging)?;
+                let (staging, _) = self.extract(path)?;
                 let download = Download::of(staging.item(), path.name())?;
                 Ok(Download::new(download.length, move |output| {
                     let _staging = staging;
@@ -114,7 +111,12 @@ impl OffsiteFiles {
         }
     }
 
-    pub(super) fn extract(&self, path: &VolumePath, staging: &Staging) -> Result<Vec<String>> {
+    /// Stages a path, and returns warnings about its metadata. restic writes by path, so it gets a
+    /// directory outside any volume.
+    pub(super) fn extract(&self, path: &VolumePath) -> Result<(Staging, Vec<String>)> {
+        let scratch = self.setup.engine.keeper().layout().volumes();
+        fs::create_dir_all(&scratch)?;
+        let staging = Staging::create(&File::open(scratch)?)?;
         let (saved, tree) = (self.saved_path(path)?, Place(&staging.directory, "tree".as_ref()));
         fs::create_dir_all(tree.path())?;
         let (target, wanted) =
@@ -126,7 +128,7 @@ impl OffsiteFiles {
             if saved.is_root() { tree } else { Place(&parent, saved.name()) },
             staging.item(),
         )?;
-        Ok(warnings)
+        Ok((staging, warnings))
     }
 
     /// Also returns whether the path itself is among the changes.
