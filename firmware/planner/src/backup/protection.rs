@@ -39,6 +39,15 @@ pub fn target_of(state: &ClusterState, volume: &Volume) -> Option<BackupTarget> 
     labelled_target(&effective_labels(&rules, &volume.copy.name, &volume.copy.labels))
 }
 
+/// The other node that stores a volume's backups.
+pub(crate) fn backup_node(state: &ClusterState, volume: &Volume) -> Option<NodeId> {
+    let BackupTarget::Volume { node: Some(name), .. } = target_of(state, volume)? else {
+        return None;
+    };
+    let mut nodes = state.nodes().values();
+    nodes.find(|node| node.has_name(&name) || node.id.to_string() == name).map(|node| node.id)
+}
+
 pub(crate) fn labelled_target(labels: &Labels) -> Option<BackupTarget> {
     BackupTarget::parse(labels.get(BACKUP_TARGET_LABEL)?)
 }

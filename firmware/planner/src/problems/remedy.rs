@@ -81,6 +81,12 @@ impl Remedy {
         Self { target: node.id.to_string(), ..Self::new(action, &node.description.hostname) }
     }
 
+    /// Several nodes can have a volume with this name.
+    pub(super) fn on_volume(action: Action, name: &str, host: &str) -> Self {
+        let remedy = Self::new(action, name);
+        Self { command: format!("{} --node {}", remedy.command, quoted(host)), ..remedy }
+    }
+
     pub(super) fn inspect(label: &str, arguments: &str) -> Self {
         let (label, command) = (label.to_owned(), format!("bramble {arguments}"));
         Self { action: Action::Inspect, target: String::new(), label, command }

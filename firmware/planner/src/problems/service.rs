@@ -276,8 +276,13 @@ impl<'a> Case<'a> {
         problem.task = Some(task.id);
         problem.remedies.push(Remedy::new(Action::ViewLogs, &self.service.spec.name));
         let volumes = self.state.volumes().of_task(task).filter_map(|(_, volume)| volume);
-        let editable = volumes.filter(|it| it.is_usable()).take(EDITABLE_MAX);
-        problem.remedies.extend(editable.map(|it| Remedy::new(Action::EditFiles, &it.copy.name)));
+        // A shared path can be a socket or a device.
+        let editable = volumes
+            .filter(|it| it.is_usable() && !(it.copy.is_shared && it.copy.is_path()))
+            .take(EDITABLE_MAX);
+        problem.remedies.extend(
+            editable.map(|it| Remedy::on_volume(Action::EditFiles, &it.copy.name, &it.hostname)),
+        );
     }
 
     /// Offers a rollback if an update is at fault, and the editor for a stored stack.

@@ -173,7 +173,10 @@ fn many_long_warnings_fit_the_label_and_names_are_quoted() {
     publish(&mut world, 1, CONDITIONS_LABEL, label);
     let problems = problems(&world);
     assert_eq!(problems.len(), 32);
-    assert_eq!(problems[0].remedies[0].command, r"bramble volume backup '/it'\''s 0' --now");
+    assert_eq!(
+        problems[0].remedies[0].command,
+        r"bramble volume backup '/it'\''s 0' --now --node pi-1"
+    );
 }
 
 proptest! {

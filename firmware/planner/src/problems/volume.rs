@@ -1,6 +1,6 @@
 //! The problem of a volume that is unavailable or has lost its redundancy.
 
-use bramble_cluster::{BackupTarget, ClusterState, NodeId, NodeState, Volume, VolumeState};
+use bramble_cluster::{BackupTarget, ClusterState, NodeState, Volume, VolumeState};
 
 use super::{
     About, Action, Finding, Problem, Remedy, Severity, Subject, SubjectKind, remedy::quoted,
@@ -9,7 +9,7 @@ use super::{
 use crate::{
     backup::{
         offsite::descends_from,
-        protection::{is_beside, target_of},
+        protection::{backup_node, is_beside, target_of},
     },
     health::{self, Condition, Kind},
 };
@@ -47,15 +47,6 @@ pub(super) fn finding(state: &ClusterState, volume: &Volume) -> Option<Finding> 
     let mut causes = Vec::from_iter(volume.nodes().map(|id| SubjectKind::Node.key(id)));
     causes.extend(state.disk_at(name).map(|_| warning::disks_key(volume.node)));
     Some(Finding { problem, causes })
-}
-
-/// The other node that stores a volume's backups.
-pub(super) fn backup_node(state: &ClusterState, volume: &Volume) -> Option<NodeId> {
-    let BackupTarget::Volume { node: Some(name), .. } = target_of(state, volume)? else {
-        return None;
-    };
-    let mut nodes = state.nodes().values();
-    nodes.find(|node| node.has_name(&name) || node.id.to_string() == name).map(|node| node.id)
 }
 
 /// Why a plain volume that a service needs is unavailable.

@@ -12,9 +12,8 @@ use super::{
     Action, Finding, Problem, Remedy, Reporter, SETTLE, Severity, Subject, SubjectKind,
     remedy::quoted,
     topic::{Scope, Topic},
-    volume::backup_node,
 };
-use crate::why::words::because;
+use crate::{backup::protection::backup_node, why::words::because};
 
 /// The engine label with a node's health warnings as JSON. [`PROBLEMS_LABEL`] has only their texts.
 pub const CONDITIONS_LABEL: &str = "board.conditions";
@@ -232,7 +231,7 @@ impl Record {
                 (volume, format!("Volume {name} has a fault on {host}"), show("volume ls"))
             }
             (About::Backup(_), _) => {
-                let remedy = Remedy::new(Action::BackUpVolume, name);
+                let remedy = Remedy::on_volume(Action::BackUpVolume, name, host);
                 (volume, format!("Volume {name} is not backed up"), remedy)
             }
             (About::Unprotected(_), _) => {
