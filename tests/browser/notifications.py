@@ -42,7 +42,7 @@ def manage(ui: Dashboard) -> None:
     ui.confirm("Save")
     for name in ("ntfy", "email"):
         ui.page.get_by_role("row", name=name).get_by_role("button", name="Test").click()
-        shows(ui, f"A test was sent to {name}.")
+        ui.page.get_by_text(f"A test was sent to {name}.").wait_for()
     ui.page.get_by_role("row", name="webhook").get_by_role("button", name="Remove").click()
     ui.confirm("Remove")
 

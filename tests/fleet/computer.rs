@@ -19,9 +19,13 @@ pub struct Computer {
 }
 
 impl Computer {
+    /// The lab's one computer, which the first call connects.
     pub fn beside(lab: &Lab) -> Self {
         let networks = lab.folder().join("net");
         let network = networks.join("computer");
+        if network.exists() {
+            return Self { network, folder: lab.folder().join("computer") };
+        }
         fs::write(&network, "").expect("a place for its namespace");
         let unshared = Command::new("unshare")
             .arg(format!("--net={}", network.display()))

@@ -63,7 +63,7 @@ pub fn list(state: &ClusterState) -> ListedChannels {
     ListedChannels {
         channels: channels.collect(),
         warnings: Vec::from_iter(is_fragile.then(|| warning.to_owned())),
-        dashboard_url: courier::dashboard_url(state),
+        dashboard_url: courier::dashboard_url(state, None),
     }
 }
 

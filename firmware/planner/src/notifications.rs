@@ -48,6 +48,8 @@ pub struct Announcer {
     seen: BTreeMap<(String, bool), (Duration, Duration)>,
     /// Since when an announced problem has been absent.
     absent: BTreeMap<String, Duration>,
+    /// The absent problems whose resolve delay is still running.
+    recovering: BTreeSet<String>,
 }
 
 impl Announcer {
@@ -83,7 +85,7 @@ impl Announcer {
 
     /// Whether a timer is running.
     pub fn is_waiting(&self) -> bool {
-        !self.seen.is_empty() || !self.absent.is_empty()
+        !self.seen.is_empty() || !self.recovering.is_empty()
     }
 
     fn resolve(
@@ -99,9 +101,11 @@ impl Announcer {
         self.absent = absent.map(|key| (key.clone(), since(key))).collect();
 
         let delay = state.settings().duration(NOTIFY_RESOLVE_DELAY);
-        let due = self.absent.iter().filter(|(_, since)| elapsed >= **since + delay);
-        due.filter(|(key, _)| is_settled(key))
-            .filter_map(|(key, _)| Some(recovery(key, &ledger.problems.remove(key)?.title)))
+        let recent = self.absent.iter().filter(|(_, since)| elapsed < **since + delay);
+        self.recovering = recent.map(|(key, _)| key.clone()).collect();
+        let due = self.absent.keys().filter(|key| !self.recovering.contains(*key));
+        due.filter(|key| is_settled(key))
+            .filter_map(|key| Some(recovery(key, &ledger.problems.remove(key)?.title)))
             .collect()
     }
 
@@ -120,8 +124,8 @@ impl Announcer {
             };
             let seen = self.seen.entry((key.clone(), is_escalation)).or_insert((elapsed, elapsed));
             seen.1 = elapsed;
-            // The applications of a node that has returned get until its recovery to come up.
-            let mut recovering = self.absent.keys().filter_map(|key| ledger.problems.get(key));
+            // The applications of a node that has returned get the resolve delay to come up.
+            let mut recovering = self.recovering.iter().filter_map(|key| ledger.problems.get(key));
             let is_covered = recovering.any(|cause| cause.consequences.contains(key));
             let has_room = is_escalation || ledger.problems.len() < limits::ANNOUNCED_PROBLEMS;
             if elapsed >= seen.0 + delay && !is_covered && has_room {

@@ -30,7 +30,7 @@ const SECRET_BYTES_MIN: usize = 4;
 pub(super) struct Courier<'a> {
     control: &'a Control,
     channel: &'a Channel,
-    /// The address to link to, in place of the cluster's.
+    /// The address to link to, unless one is configured.
     pub(super) address: Option<IpAddr>,
 }
 
@@ -73,7 +73,7 @@ impl<'a> Courier<'a> {
 
     async fn transmit(&self, message: &Message) -> Result<(), DeliveryError> {
         let (cluster, channel) = (&self.control.cluster, self.channel);
-        let dashboard = self.address.map_or_else(|| dashboard_url(&cluster.state()), url_of);
+        let dashboard = dashboard_url(&cluster.state(), self.address);
         let mut payload = Payload::new(message, &dashboard);
         let minutes = (cluster.now)().since(message.at).as_secs() / 60;
         if let Ok(minutes @ LATE_MINUTES..) = usize::try_from(minutes) {
@@ -85,7 +85,7 @@ impl<'a> Courier<'a> {
             let server = channel::server(channel).ok_or_else(|| "invalid URL".to_owned())?;
             let sent = email::send(&self.connector(), &server, channel, &payload).await;
             return sent.map_err(|error| DeliveryError {
-                is_rejected: matches!(&error, mail_send::Error::UnexpectedReply(it) if it.code >= 550),
+                is_rejected: email::is_about_content(&error),
                 reason: email::describe(error),
             });
         }
@@ -108,12 +108,12 @@ impl From<String> for DeliveryError {
     }
 }
 
-/// The address of the dashboard that survives a failover.
-pub(super) fn dashboard_url(state: &ClusterState) -> String {
+/// The configured address of the dashboard, or that of `node`, or one that survives a failover.
+pub(super) fn dashboard_url(state: &ClusterState, node: Option<IpAddr>) -> String {
     let floating_ip = state.cluster().and_then(|cluster| cluster.spec.shared_address);
-    match (state.settings().get(NOTIFY_DASHBOARD_URL), floating_ip) {
+    match (state.settings().get(NOTIFY_DASHBOARD_URL), node.or(floating_ip)) {
         (Some(url), _) => url.trim_end_matches('/').to_owned(),
-        (None, Some(ip)) => url_of(ip),
+        (None, Some(ip)) => format!("https://{}", SocketAddr::new(ip, DASHBOARD_PORT)),
         (None, None) => format!("https://bramble.local:{DASHBOARD_PORT}"),
     }
 }
@@ -121,10 +121,6 @@ pub(super) fn dashboard_url(state: &ClusterState) -> String {
 /// The pause after consecutive failures.
 pub(super) fn backoff(failures: u32) -> Duration {
     Duration::from_secs(2_u64.saturating_pow(failures)).min(BACKOFF_MAX)
-}
-
-fn url_of(ip: IpAddr) -> String {
-    format!("https://{}", SocketAddr::new(ip, DASHBOARD_PORT))
 }
 
 /// A redirect is not followed, because it could lead the credentials to another server.

@@ -49,6 +49,11 @@ pub(super) async fn send(
     submit(client, channel, payload).await
 }
 
+/// Whether the enhanced status code (RFC 3463) blames the message's content or size.
+pub(super) fn is_about_content(error: &Error) -> bool {
+    matches!(error, Error::UnexpectedReply(reply) if matches!(reply.esc, [5, 6, _] | [5, 3, 4]))
+}
+
 /// The cause of a failure, for the administrator.
 pub(super) fn describe(error: Error) -> String {
     match error {

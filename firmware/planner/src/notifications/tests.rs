@@ -81,6 +81,14 @@ fn a_cause_covers_its_consequences_until_it_is_resolved() {
 }
 
 #[test]
+fn a_cause_in_an_unknown_state_stops_covering_and_runs_no_timer() {
+    let mut site = Site { is_settled: false, ..Site::new() };
+    assert_eq!(site.titles(200, &[problem("disk", &["web"])]), "disk");
+    assert_eq!(site.titles(400, &[problem("web", &[])]), "web");
+    assert!(!site.announcer.is_waiting());
+}
+
+#[test]
 fn brief_and_planned_problems_are_not_announced_but_flapping_ones_are() {
     let (mut site, node) = (Site::new(), [problem("node", &[])]);
     assert_eq!(site.titles(900, &[Problem { is_planned: true, ..node[0].clone() }]), "");

@@ -53,7 +53,10 @@ export function Notifications() {
   return html`<${Resource} of=${resource}>${([{ Channels, Warnings, DashboardUrl }, { Values }]) => html`
     ${Warnings.map((text) => html`<${Notice} key=${text} tone="warning">${text}<//>`)}
     ${Channels.filter((it) => it.Error).map((it) => html`
-      <${Notice} key=${it.Name} tone="bad" title="Channel ${it.Name} is failing">${it.Error}<//>`)}
+      <${Notice} key=${it.Name} tone="bad" title="Channel ${it.Name} is failing">
+        <p>Check its server, then press Test. If its address or login has changed, remove it and add it again.</p>
+        <p class="small">Error: ${it.Error}</p>
+      <//>`)}
     <${ChannelList} channels=${Channels} onSaved=${resource.reload} />
     <${Card} title="Timing and links" description="A problem that ends within the delay sends nothing."
       actions=${html`<${DialogButton} dialog=${TimingDialog} values=${Values} onSaved=${resource.reload}>Change<//>`}>
