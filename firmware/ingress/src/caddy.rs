@@ -219,6 +219,8 @@ fn forward(site: &Site, client: Client) -> Value {
             "server_name": site.route.host,
             "handshake_timeout": "30s",
         });
+        // Caddy 2.11 would send the upstream address.
+        handler["headers"]["request"]["set"]["Host"] = json!(["{http.request.hostport}"]);
         // One long stream would keep an HTTP/2 connection to a former backend in its pool.
         handler["transport"]["versions"] = json!(["1.1"]);
     }

@@ -62,7 +62,7 @@ fn await_reuse(home: &Home, host: &str) -> BTreeSet<String> {
     home.project.lab.wait("connections are reused", || {
         let mut client = Client::connect(home, 1, 80);
         pages = (0..200).map(|_| client.send("GET", host)).collect();
-        pages.len() <= 16
+        pages.len() <= 32
     });
     pages
 }

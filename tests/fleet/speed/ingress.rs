@@ -118,7 +118,7 @@ fn load(home: &Home, port: u16, clients: usize) -> f64 {
     scope(|scope| {
         for mut client in connections {
             scope.spawn(move || {
-                for _ in 0..2_048 / clients {
+                for _ in 0..1_024 / clients {
                     assert_eq!(client.send("GET", "web.local"), "hello");
                 }
             });

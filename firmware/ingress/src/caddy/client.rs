@@ -4,28 +4,17 @@ use bramble_cluster::Subnet;
 use serde_json::{Value, json};
 
 /// The headers from which applications and their frameworks take the client's address or scheme.
-const CLAIMS: [&str; 21] = [
-    "Cf-Connecting-Ip",
+const CLAIMS: [&str; 10] = [
+    "*-ip",
     "Cf-Connecting-Ipv6",
     "Cf-Pseudo-Ipv4",
-    "Client-Ip",
-    "Fastly-Client-Ip",
-    "Fly-Client-Ip",
     "Forwarded",
     "Forwarded-For",
-    "Proxy-Client-Ip",
     "Remote-Addr",
-    "True-Client-Ip",
-    "X-Client-Ip",
-    "X-Cluster-Client-Ip",
-    "X-Envoy-External-Address",
     "X-Forwarded",
     "X-Forwarded-Scheme",
     "X-Original-Forwarded-For",
-    "X-Originating-Ip",
-    "X-Real-Ip",
     "X-Remote-Addr",
-    "X-Remote-Ip",
 ];
 /// The `reverse_proxy` handler overwrites these, but not their other spellings.
 const OVERWRITTEN: [&str; 3] = ["X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"];
@@ -41,21 +30,17 @@ pub(super) enum Client {
 }
 
 impl Client {
-    /// Makes a `reverse_proxy` handler pass on the client's address and the host name that it used.
+    /// Makes a `reverse_proxy` handler pass on the client's address.
     pub(super) fn identify(self, handler: &mut Value) {
-        let (host, address) = (
-            "{http.request.hostport}",
-            match self {
-                Self::Direct => "{http.request.remote.host}",
-                Self::Relayed => "{http.regexp.client.1}",
-            },
-        );
+        let address = match self {
+            Self::Direct => "{http.request.remote.host}",
+            Self::Relayed => "{http.regexp.client.1}",
+        };
         let headers = &mut handler["headers"]["request"]["set"];
-        // Caddy 2.11 would replace `Host` for an HTTPS upstream.
-        *headers = json!({"Host": [host], "X-Real-Ip": [address]});
+        headers["X-Real-Ip"] = json!([address]);
         if self == Self::Relayed {
             headers["X-Forwarded-For"] = json!([address]);
-            headers["X-Forwarded-Host"] = json!([host]);
+            headers["X-Forwarded-Host"] = json!(["{http.request.hostport}"]);
             // Keeps `X-Forwarded-Proto`. The enclosing route has checked the source.
             handler["trusted_proxies"] = json!(["0.0.0.0/0"]);
         }

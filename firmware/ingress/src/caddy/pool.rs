@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 /// The pools of a route, each with at most one idle connection. A single large pool would give all
 /// consecutive requests to one task. Go would also repeat an unanswered GET on every idle
 /// connection in it, because it takes each for stale.
-const POOLS: usize = 16;
+const POOLS: usize = 32;
 
 /// Adds a pooling copy to each handler that dials an upstream address.
 pub(crate) fn pool_connections(value: &mut Value) {
