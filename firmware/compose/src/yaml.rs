@@ -48,7 +48,7 @@ pub(crate) fn read(text: &str) -> Result<Vec<Document>, ComposeError> {
     if text.len() > BYTES {
         return Err(ComposeError::new(format!("the file is larger than {BYTES} bytes")));
     }
-    parse(&crate::indentation::repaired(text)).map_err(|error| with_paste_hint(error, text))
+    parse(&crate::indentation::repaired(text), text)
 }
 
 /// Names what text copied from a web page often contains, which the parser reports obscurely.
@@ -60,16 +60,15 @@ fn with_paste_hint(mut error: ComposeError, text: &str) -> ComposeError {
         let hint = "has a non-breaking space: replace it with a plain one";
         line.contains('\u{a0}').then(|| format!("; line {number} {hint}"))
     };
-    if error.reason.starts_with("invalid YAML") {
-        error.reason.extend(text.lines().zip(1..=error.line).filter_map(hint).last());
-    }
+    error.reason.extend(text.lines().zip(1..=error.line).filter_map(hint).last());
     error
 }
 
-fn parse(text: &str) -> Result<Vec<Document>, ComposeError> {
+fn parse(text: &str, original: &str) -> Result<Vec<Document>, ComposeError> {
     let parser = Parser::new_from_str(text);
     let mut reader = Reader {
         parser,
+        original,
         anchors: BTreeMap::new(),
         size: Size::default(),
         copies: Size::default(),
@@ -93,6 +92,8 @@ fn parse(text: &str) -> Result<Vec<Document>, ComposeError> {
 
 struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
+    /// The text before its indentation was repaired.
+    original: &'a str,
     /// Anchored values and their sizes; `None` while still being parsed.
     anchors: BTreeMap<usize, Option<(Value, Size)>>,
     size: Size,
@@ -129,7 +130,7 @@ impl<'a> Reader<'a> {
             ComposeError { line, ..ComposeError::new(format!("invalid YAML: {}", error.info())) }
         };
         match self.parser.next_event() {
-            Some(event) => event.map_err(|error| damaged(&error)),
+            Some(event) => event.map_err(|error| with_paste_hint(damaged(&error), self.original)),
             None => Ok((Event::StreamEnd, Span::default())),
         }
     }

@@ -10,7 +10,7 @@ use toml::{Table, Value, de::DeTable};
 
 use super::{
     Config,
-    soundness::{discreet, line_at, shown},
+    soundness::{discreet, line_at, shown, unknown_key},
     text::Text,
 };
 
@@ -27,10 +27,23 @@ pub(super) struct Settings {
     table: Table,
     /// The line of a key (`cluster.key`), where it is known.
     lines: BTreeMap<String, usize>,
+    /// Whether a key is set twice.
+    pub(super) has_duplicate: bool,
 }
 
-/// The problem with a key that is set twice.
-pub(super) const DUPLICATE: &str = "duplicate definition; the first one is used";
+/// The result of validating settings.
+pub(super) struct Sifted {
+    pub(super) config: Config,
+    pub(super) problems: Vec<String>,
+    /// Whether a rejected setting may have been meant for `[wifi]`.
+    pub(super) may_affect_wifi: bool,
+}
+
+/// Why the strict reader rejects a setting.
+struct Invalid {
+    text: String,
+    is_unknown_key: bool,
+}
 
 impl Settings {
     /// The line number of a key such as `cluster.key`.
@@ -52,15 +65,18 @@ pub(super) fn gather(decoded: &Text) -> (Settings, Vec<String>) {
     }
     let text = &text[..end];
     let settings = match (text.parse::<Table>(), DeTable::parse(text)) {
-        (Ok(table), Ok(spanned)) => Settings { table, lines: key_lines(text, spanned.get_ref()) },
+        (Ok(table), Ok(spanned)) => {
+            Settings { table, lines: key_lines(text, spanned.get_ref()), has_duplicate: false }
+        }
         _ => by_lines(text, decoded, &mut problems),
     };
     (settings, curbed(problems))
 }
 
 /// Builds a configuration from the valid settings, and reports the invalid ones.
-pub(super) fn sift(settings: Settings) -> (Config, Vec<String>) {
-    let Settings { table, lines } = settings;
+pub(super) fn sift(settings: Settings) -> Sifted {
+    let Settings { table, lines, .. } = settings;
+    let mut may_affect_wifi = false;
     // By line, then in no particular order.
     let mut problems: Vec<(usize, String)> = Vec::new();
     let mut sound = Table::new();
@@ -71,17 +87,18 @@ pub(super) fn sift(settings: Settings) -> (Config, Vec<String>) {
             continue;
         };
         if let Err(error) = tried(nested(&[&section], Table::new().into())) {
-            problems.push((line, error.replacen("key", "section", 1)));
+            may_affect_wifi |= error.is_unknown_key;
+            problems.push((line, error.text.replacen("key", "section", 1)));
             continue;
         }
         let mut kept = Table::new();
         for (key, value) in content {
             let (value, error) = sound_part(&[&section, &key], value);
-            if let Some(error) = error {
+            if let Some(Invalid { text, is_unknown_key }) = error {
                 let line = lines.get(&format!("{section}.{key}")).copied().unwrap_or(line);
-                let is_unknown = error.starts_with("unknown key");
-                let name = if is_unknown { String::new() } else { format!("{key}: ") };
-                problems.push((line, format!("[{section}] {name}{error}")));
+                may_affect_wifi |= is_unknown_key || section == "wifi";
+                let name = if is_unknown_key { String::new() } else { format!("{key}: ") };
+                problems.push((line, format!("[{section}] {name}{text}")));
             }
             if let Some(value) = value {
                 kept.insert(key, value);
@@ -99,11 +116,11 @@ pub(super) fn sift(settings: Settings) -> (Config, Vec<String>) {
         0 => problem,
         line => format!("line {line}: {problem}"),
     });
-    (config, curbed(told.collect()))
+    Sifted { config, problems: curbed(told.collect()), may_affect_wifi }
 }
 
 /// The valid part of a value, and the error for the rest. Lists and tables can be partly valid.
-fn sound_part(path: &[&str], value: Value) -> (Option<Value>, Option<String>) {
+fn sound_part(path: &[&str], value: Value) -> (Option<Value>, Option<Invalid>) {
     let Err(error) = tried(nested(path, value.clone())) else { return (Some(value), None) };
     match value {
         Value::Array(elements) => {
@@ -127,10 +144,13 @@ fn sound_part(path: &[&str], value: Value) -> (Option<Value>, Option<String>) {
 }
 
 /// Validates settings with the strict reader.
-fn tried(settings: Table) -> Result<(), String> {
+fn tried(settings: Table) -> Result<(), Invalid> {
     match Config::deserialize(Value::Table(settings)) {
         Ok(_) => Ok(()),
-        Err(error) => Err(discreet(error.message())),
+        Err(error) => Err(Invalid {
+            text: discreet(error.message()),
+            is_unknown_key: unknown_key(error.message()).is_some(),
+        }),
     }
 }
 
@@ -206,7 +226,8 @@ fn by_lines(text: &str, decoded: &Text, problems: &mut Vec<String>) -> Settings 
         let mut is_repeated = false;
         merge(&mut settings.table, path_table(path, entry), &mut is_repeated);
         if is_repeated {
-            problems.push(format!("line {number}: {DUPLICATE}"));
+            settings.has_duplicate = true;
+            problems.push(format!("line {number}: duplicate definition; the first one is used"));
         }
     }
     settings

@@ -291,9 +291,13 @@ impl Config {
     pub fn read_lenient(file: &(impl AsRef<[u8]> + ?Sized)) -> (Self, Vec<String>) {
         let (settings, mut problems) = lenient::gather(&Text::decode(file.as_ref()));
         let has_unread_lines = !problems.is_empty();
-        let (mut config, unsound) = lenient::sift(settings);
+        let lenient::Sifted { mut config, problems: unsound, may_affect_wifi } =
+            lenient::sift(settings);
         problems.extend(unsound);
-        problems.extend(network::refuse_downgrade(&mut config.wifi, has_unread_lines, &problems));
+        problems.extend(network::refuse_downgrade(
+            &mut config.wifi,
+            has_unread_lines || may_affect_wifi,
+        ));
         problems.extend(config.settle());
         (config, problems)
     }

@@ -167,14 +167,8 @@ impl fmt::Debug for WifiConfig {
 }
 
 /// Drops a network without a password if the password may have been lost to one of the file's
-/// `problems`. Otherwise a typo would make the node join any open network of the same name.
-pub(super) fn refuse_downgrade(
-    wifi: &mut Option<WifiConfig>,
-    has_unread_lines: bool,
-    problems: &[String],
-) -> Option<String> {
-    let is_suspect = |problem: &String| problem.contains("[wifi]") || problem.contains("unknown");
-    let is_doubtful = has_unread_lines || problems.iter().any(is_suspect);
+/// errors. Otherwise a typo would make the node join any open network of the same name.
+pub(super) fn refuse_downgrade(wifi: &mut Option<WifiConfig>, is_doubtful: bool) -> Option<String> {
     wifi.take_if(|wifi| is_doubtful && wifi.password.is_none() && !wifi.ssid.is_empty())?;
     Some("[wifi]: not used, because it has no valid password and the file has errors".to_owned())
 }

@@ -5,11 +5,7 @@ use std::{fmt, ops::Range};
 use serde::{Deserialize, Deserializer};
 use toml::de::DeTable;
 
-use super::{
-    lenient::{DUPLICATE, gather},
-    soundness::owner_password,
-    text::Text,
-};
+use super::{lenient::gather, soundness::owner_password, text::Text};
 
 /// `[owner]`
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -62,9 +58,9 @@ fn password_span(section: &DeTable<'_>) -> Option<Range<usize>> {
 
 /// Locates the password that the lenient reader uses when another line is invalid.
 fn span_in_invalid_file(text: &Text) -> Option<Range<usize>> {
-    let (settings, problems) = gather(text);
+    let (settings, _) = gather(text);
     // A second definition could leave a password in the file.
-    if problems.iter().any(|problem| problem.ends_with(DUPLICATE)) {
+    if settings.has_duplicate {
         return None;
     }
     let mut lines = text.toml.split_inclusive('\n');

@@ -210,7 +210,7 @@ pub(super) fn discreet(message: &str) -> String {
             return format!("unexpected {kind}: expected {expected}");
         }
     }
-    match message.strip_prefix("unknown field `").and_then(|rest| rest.split_once('`')) {
+    match unknown_key(message) {
         Some((key, rest)) => format!("unknown key {}{rest}", shown(key)),
         None if message.starts_with("unknown variant `") => {
             let expected =
@@ -219,6 +219,11 @@ pub(super) fn discreet(message: &str) -> String {
         }
         None => message.lines().next().unwrap_or_default().to_owned(),
     }
+}
+
+/// Decodes serde's message for an unknown key into the key and the rest of the message.
+pub(super) fn unknown_key(message: &str) -> Option<(&str, &str)> {
+    message.strip_prefix("unknown field `").and_then(|rest| rest.split_once('`'))
 }
 
 /// A key as a message shows it.
