@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_api_types::json::rfc3339;
-use bramble_cluster::Timestamp;
+use bramble_cluster::{Timestamp, Volume};
 use bramble_storage::backup::offsite::{Restic, SavedVolume};
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +33,9 @@ pub(super) struct Manifest {
     pub(super) separate: BTreeSet<String>,
     /// What is missing or older than the backup.
     pub(super) warnings: Vec<String>,
+    /// The index in `warnings` for each failed volume, by ID. Earlier releases omit it.
+    #[serde(default)]
+    pub(super) volume_warnings: BTreeMap<String, usize>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -54,6 +57,21 @@ impl Manifest {
         }
         serde_json::from_slice(&bytes)
             .map_err(|error| ControlError::BadRequest(format!("invalid manifest: {error}")))
+    }
+
+    /// The warning that a volume could not be saved with its group.
+    pub(super) fn warning_about(&self, volume: &Volume) -> Option<&String> {
+        if self.volume_warnings.is_empty() {
+            return self.legacy_warning_about(&volume.copy.name);
+        }
+        self.warnings.get(*self.volume_warnings.get(&volume.copy.id.to_string())?)
+    }
+
+    /// Earlier releases link a warning to its volumes only in its text.
+    fn legacy_warning_about(&self, name: &str) -> Option<&String> {
+        let phrases = [" on ", " is missing", " has the data", " was saved"]
+            .map(|verb| format!(" {name}{verb}"));
+        self.warnings.iter().find(|text| phrases.iter().any(|phrase| text.contains(phrase)))
     }
 
     /// Names the time of a volume's data, if the backup of `created_at` took it from an earlier one.

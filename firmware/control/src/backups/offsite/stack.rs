@@ -79,13 +79,7 @@ impl OffsiteStack {
         let (mut volumes, mut warnings) = (Vec::new(), Vec::new());
         for volume in volumes_of(&self.state, &self.stack) {
             let name = &volume.copy.name;
-            // Warnings are the only record of a failure that every release writes.
-            let names_it = |text: &&String| {
-                [" on ", " is missing", " has the data", " was saved"]
-                    .iter()
-                    .any(|verb| text.contains(&format!(" {name}{verb}")))
-            };
-            let warning = self.manifest.warnings.iter().find(names_it);
+            let warning = self.manifest.warning_about(volume);
             warnings.extend(warning.cloned());
             let entries =
                 self.manifest.volumes.iter().filter(|saved| descends_from(volume, saved.id));

@@ -48,6 +48,9 @@ impl Draft<'_> {
                 let effects = self.salvage(state, &group, limits).await?;
                 let names = Vec::from_iter(group.volumes.iter().map(|volume| &*volume.copy.name));
                 let warning = format!("cannot save {}: {error}; {effects}", names.join(", "));
+                let index = self.manifest.warnings.len();
+                let links = group.volumes.iter().map(|volume| (volume.copy.id.to_string(), index));
+                self.manifest.volume_warnings.extend(links);
                 self.manifest.warnings.push(warning);
             }
         }
