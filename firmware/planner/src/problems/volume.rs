@@ -87,7 +87,8 @@ fn restore(state: &ClusterState, volume: &Volume) -> Option<Remedy> {
         }),
     });
     let remedy = Remedy::new(Action::RestoreVolume, name);
-    if is_reachable {
+    let never = About::NeverBackedUp(name.clone());
+    if is_reachable && !node.is_some_and(|node| warning::has_reported(node, &never)) {
         return Some(remedy);
     }
     state.offsite()?.report.volumes.keys().find(|id| descends_from(volume, **id))?;
