@@ -201,6 +201,8 @@ mod extended {
             }
         }
         assert!(failures.is_empty(), "{failures:#?}");
+        project.refused("bramble stack restart shop_web", "bramble service restart shop_web");
+        project.refused("bramble settings set timezone=UTC", "`timezone`");
         project.refused("bramble exec postgers true", "Did you mean `postgres`?");
         for line in ["bramble why unrelated", "docker service rm shop_wbe"] {
             assert!(!project.refused(line, "not found").contains("Did you mean"));

@@ -12,6 +12,7 @@ fn create(project: &Project, node: u8) {
         "set -e; bramble volume create app --node board{node} --label bramble.backup=@yearly --label bramble.backup.to=board1/safe:
          ln -s ../{node}/data/volumes/app/data live; cd live/; mkdir album
          echo typo > conf; echo cat > album/cat; echo dog > 'album/é [*]'; ln album/cat linked
+         ln -s conf rel; ln -s album pictures
          chown -R 70:71 .; chmod 600 conf"
     ));
 }
@@ -29,6 +30,11 @@ fn restore_files(project: &Project, choice: &str) {
     project
         .refused(&format!("{FILES} restore app:album {choice}"), "/album/é [*]; use --overwrite");
     project.refused(&format!("{FILES} restore app:none {choice}"), "no such file in this backup");
+    for (path, message) in
+        [("rel", r#"/rel is a symbolic link to "conf""#), ("pictures/cat", r#"link to "album""#)]
+    {
+        project.refused(&format!("{FILES} cat app:{path} {choice}"), message);
+    }
     let album = || project.run("cd live/album; cat cat extra é*; true");
     assert_eq!(album(), "newer\nnewer");
     files("restore app:album --skip-existing");
@@ -68,13 +74,20 @@ fn files_on_another_node_are_edited_copied_and_restored() {
     );
     assert_eq!(describe("conf"), "70:71 600 laptop");
 
+    project.run("echo through > text; bramble volume cp text app:rel && test -L live/rel");
+    assert_eq!(describe("conf"), "70:71 600 through");
+    project.refused("bramble volume ls app:", "volume files ls");
+
     project.run("mkfifo live/pipe; ln -s $PWD/own live/out");
     for (command, message) in [
         ("cat app:pipe", "not a regular file"),
         ("cat app:out", "not in this volume"),
         ("cat app:../identity.json", "leads out"),
         ("mv app:own conf", "already exists"),
-        ("rm app:album", "not empty"),
+        ("rm app:album", "not empty; use -r"),
+        ("cat app/album/cat", "`app:album/cat`"),
+        ("cp own app:", "bramble volume cp"),
+        ("restore app:album", "no backup of volume app"),
         ("rm -r app:", "the volume itself"),
         ("chown pi app:", "expected UID"),
     ] {

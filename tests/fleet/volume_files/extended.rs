@@ -49,6 +49,8 @@ fn running_containers_see_edits_of_every_kind_of_mount() {
     );
     project.refused(&format!("{FILES} cat {host}/single:media/film"), "a single file");
     project.refused(&format!("bramble volume cp text {host}/single:other"), "a single file");
+    project.run(&format!("VISUAL='grep new' {FILES} edit {one}:"));
+    assert_eq!(project.run(&format!("{FILES} cat {one}:")), "new");
     project.refused(&format!("{FILES} rm {one}:one.conf"), "the volume itself");
     project.refused(&format!("{FILES} ls {host}:"), "no such volume");
 
@@ -133,7 +135,10 @@ fn a_worker_gets_single_files_from_an_offsite_backup() {
          sh -c 'while sleep 0.2; do echo tick >> /app/busy; done' && sleep 3",
     );
     project.run(&format!("bramble offsite enable {REPOSITORY} --key-file disk/key"));
-    assert_eq!(project.run(&format!("{FILES} ls -q app: --offsite")), "album\nbusy\nconf\nlinked");
+    assert_eq!(
+        project.run(&format!("{FILES} ls -q app: --offsite")),
+        "album\nbusy\nconf\nlinked\npictures\nrel"
+    );
     assert_eq!(project.run(&format!("{FILES} cat app:busy --offsite | uniq")), "tick");
     restore_files(project, "--offsite");
 }

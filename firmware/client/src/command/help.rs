@@ -27,8 +27,34 @@ pub fn parse<T: Parser>() -> T {
                 error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(names));
             }
         }
+        if let Some(tip) = tip(&root, &error) {
+            error.remove(ContextKind::SuggestedSubcommand);
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        }
         error.exit()
     })
+}
+
+/// Points to the right command where those for volumes and for their files are confused.
+fn tip(root: &Command, error: &clap::Error) -> Option<&'static str> {
+    let word =
+        error.get(ContextKind::InvalidSubcommand).or_else(|| error.get(ContextKind::InvalidArg))?;
+    let (mut command, mut path) = (root, Vec::new());
+    for argument in env::args_os().skip(1) {
+        if let Some(child) = command.find_subcommand(argument) {
+            command = child;
+            path.push(child.get_name());
+        }
+    }
+    match (&path[..], word.to_string().as_str()) {
+        (["volume", "files"], "cp" | "copy" | "upload" | "download" | "put" | "get") => {
+            Some("to copy files, use `bramble volume cp`")
+        }
+        (["volume", "ls"], word) if !word.starts_with('-') => {
+            Some("to list the files in a volume, use `bramble volume files ls VOLUME:PATH`")
+        }
+        _ => None,
+    }
 }
 
 fn visible(command: &Command) -> impl Iterator<Item = &Command> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use bramble_api_types::problem::{Problem, ProblemList};
+use bramble_api_types::problem::{Problem, ProblemList, Remedy};
 use jiff::Timestamp;
 
 use super::{
@@ -30,6 +30,19 @@ pub(super) async fn fetch(client: &Client) -> Result<Option<ProblemList>> {
     }
 }
 
+/// What follows a command that only shows what there is to edit.
+fn next_step(remedy: &Remedy) -> Option<&'static str> {
+    match remedy.action.as_str() {
+        "edit_files" => {
+            Some("Then run `bramble volume files edit VOLUME:PATH`, and restart the service.")
+        }
+        "edit_stack" => {
+            Some("Add `-o DIRECTORY`, edit the file there, and run its bramble-deploy.sh.")
+        }
+        _ => None,
+    }
+}
+
 /// One paragraph for each problem, each after an empty line.
 pub(super) fn describe(problems: &[Problem], now: Timestamp) -> String {
     let (now, mut lines) = (now.as_millisecond().unsigned_abs(), Vec::new());
@@ -42,7 +55,10 @@ pub(super) fn describe(problems: &[Problem], now: Timestamp) -> String {
         let texts = [&problem.cause, &problem.detail].into_iter().filter(|it| !it.is_empty());
         lines.extend(texts.map(|text| format!("  {text}")));
         lines.extend(problem.consequences.iter().map(|it| format!("  - {}", it.text)));
-        lines.extend(problem.remedies.iter().map(|it| format!("  {}: {}", it.label, it.command)));
+        for remedy in &problem.remedies {
+            lines.push(format!("  {}: {}", remedy.label, remedy.command));
+            lines.extend(next_step(remedy).map(|step| format!("    {step}")));
+        }
     }
     lines.iter().map(|line| line.replace(char::is_control, " ") + "\n").collect()
 }

@@ -51,7 +51,15 @@ impl Settings {
             Self::Set { settings, password_stdin } => assignments(&settings, password_stdin)?,
             Self::Reset { keys } => resets(&keys)?,
         };
-        let listed: ListedSettings = client.post(SETTINGS_ROUTE, &Query::new(), &changes).await?;
+        // The node never quotes an unknown key, which may be a misplaced password.
+        let unknown = changes.keys().find(|key| !KEYS.contains(&key.as_str()));
+        let result = client.post(SETTINGS_ROUTE, &Query::new(), &changes).await;
+        let listed: ListedSettings = result.map_err(|error| match unknown {
+            Some(key) if !changes.contains_key(MQTT_PASSWORD) => {
+                error.context(format!("cannot set `{}`", key.escape_debug()))
+            }
+            _ => error,
+        })?;
         warn(changes.keys().find_map(|key| overrides(&listed, key)).as_slice());
         changes.keys().try_for_each(|key| print(&format!("{key}={}\n", value(&listed, key))))
     }

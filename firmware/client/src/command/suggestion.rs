@@ -37,6 +37,14 @@ const LISTS: &[(&str, &str, &str, &[&str])] = &[
 pub(super) async fn add(client: &Client, error: Error) -> Error {
     let message = error.root_cause().to_string();
     let Some((kinds, name)) = missing(&message) else { return error };
+    if kinds == "stack"
+        && let Some(services) = names(client, "/services", "", &["/Spec/Name"]).await
+        && services.iter().any(|service| service == name)
+    {
+        return anyhow!(
+            "{error:#}\n`{name}` is a service: use a command such as `bramble service restart {name}`"
+        );
+    }
     let mut kinds = Vec::from_iter(kinds.split([' ', ',']));
     let is_slot = |(_, slot): &(&str, &str)| kinds.contains(&"task") && slot.parse::<u32>().is_ok();
     let stem = name.rsplit_once('.').filter(is_slot).map_or(name, |(service, _)| service);

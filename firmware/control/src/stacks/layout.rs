@@ -30,8 +30,8 @@ use crate::{
     volume_survey::{FoundVolume, Query, Survey},
 };
 
-const EDIT_ADVICE: &str =
-    "edit the volume's files in the dashboard, or overwrite them with `bramble volume cp`";
+const EDIT_ADVICE: &str = "edit the volume's files in the dashboard or with \
+    `bramble volume files edit`, or overwrite them with `bramble volume cp`";
 
 /// Lays out the volumes of a stack without changing anything. Runs on the leader.
 pub async fn plan(

@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bramble_cluster::{
     Availability, ClusterState, DesiredState, Node, NodeState, Service, StackOwner, Task,
-    TaskCause, TaskId, TaskState, Timestamp, UpdateState, counted, ingress::PROXY_SERVICE,
+    TaskCause, TaskId, TaskSpec, TaskState, Timestamp, UpdateState, counted,
+    ingress::PROXY_SERVICE,
 };
 
 use super::{Action, Finding, Problem, Remedy, Severity, Subject, SubjectKind, node, warning};
@@ -236,8 +237,23 @@ impl<'a> Case<'a> {
     fn paused(&self) -> Finding {
         let update = self.service.update_status.as_ref();
         let mut problem = self.problem(update.map(|it| it.started_at).unwrap_or_default());
-        problem.title = format!("{} could not be updated", self.name());
-        "The new version failed to start, so the update is paused.".clone_into(&mut problem.cause);
+        let task = &*self.service.spec.task;
+        let is_restart = self.service.previous_spec.as_ref().is_some_and(|previous| {
+            previous.task.force_update != task.force_update
+                && TaskSpec { force_update: task.force_update, ..TaskSpec::clone(&previous.task) }
+                    == *task
+        });
+        let (verb, cause) = match update.map(|it| it.state) {
+            _ if is_restart => {
+                ("restarted", "It failed to start again with the same image and settings.")
+            }
+            Some(UpdateState::RollbackPaused) => {
+                ("rolled back", "The previous version failed to start, so the rollback is paused.")
+            }
+            _ => ("updated", "The new version failed to start, so the update is paused."),
+        };
+        problem.title = format!("{} could not be {verb}", self.name());
+        cause.clone_into(&mut problem.cause);
         problem.severity = Severity::Warning;
         match failed_update_task(self.state, self.service) {
             Some(task) => self.blame(&mut problem, task),

@@ -96,6 +96,22 @@ fn services_that_wait_for_a_failing_one_are_its_consequences() {
 }
 
 #[test]
+fn a_failed_restart_is_not_called_an_update() {
+    let mut world = World::new(1);
+    let service = world.create(spec("web", 2));
+    world.live();
+    world.change(service, |spec| {
+        (spec.update.monitor, spec.update.delay) = (GOOD_RUN, GOOD_RUN);
+        Arc::make_mut(&mut spec.task).force_update += 1;
+    });
+    world.live();
+    crash(&mut world, service, Some(1));
+    let problem = only(&world);
+    assert_eq!(problem.title, "web could not be restarted");
+    assert!(problem.remedies.iter().all(|it| it.action != Action::RollbackService));
+}
+
+#[test]
 fn a_paused_update_completes_only_if_every_slot_recovers_with_the_new_spec() {
     for (replicas, expected) in [(1, UpdateState::Completed), (2, UpdateState::Paused)] {
         let mut world = World::new(1);

@@ -141,6 +141,11 @@ impl<'a> Merge<'a> {
             return Ok(());
         }
         self.outcome.restored += 1;
+        if current.is_symlink() && !staged.is_symlink() {
+            self.outcome
+                .warnings
+                .push(format!("a file replaced the symbolic link /{}", path.display()));
+        }
         if staged.is_file() && current.is_file() {
             if self.owners != Owners::Archive {
                 keep_access(&old.file()?, &new.file()?)?;

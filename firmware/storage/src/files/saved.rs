@@ -6,6 +6,7 @@ use std::{
     ffi::OsStr,
     fmt,
     io::{self, BufReader, BufWriter, Read, Write},
+    path::Path,
 };
 
 use bramble_api_types::files::{FileEntry, FilePage, PageRequest};
@@ -53,14 +54,18 @@ impl SavedFiles {
     pub fn list(&self, path: &VolumePath, request: &PageRequest) -> Result<FilePage> {
         let open = match self {
             Self::Archive(open) => open,
-            Self::Offsite(files) => return files.list(path, request),
+            Self::Offsite(files) => {
+                return files.list(path, request).map_err(|it| files.explain(path, it));
+            }
         };
         let (mut pager, mut own) = (Pager::new(request), path.is_root().then(FileEntry::default));
         Member::scan(open()?, |member, _| {
             offer(&member, path, &mut own, &mut pager);
             Ok(())
         })?;
-        pager.finish(own.ok_or(FileError::Missing)?, |entry| Ok(Some(entry)))
+        pager.finish(own.ok_or_else(|| explain(open, path, FileError::Missing))?, |entry| {
+            Ok(Some(entry))
+        })
     }
 
     /// Opens a file, or a directory as a tar archive.
@@ -69,7 +74,8 @@ impl SavedFiles {
             Self::Archive(open) => open,
             Self::Offsite(files) => return files.download(path),
         };
-        let selection = Selection::find(open()?, &path.0)?.ok_or(FileError::Missing)?;
+        let selection = Selection::find(open()?, &path.0)?
+            .ok_or_else(|| explain(&open, path, FileError::Missing))?;
         let name = path.name().to_owned();
         match selection.kind() {
             FileType::RegularFile => {
@@ -78,7 +84,7 @@ impl SavedFiles {
             FileType::Directory => {
                 Ok(Download::new(None, move |output| Ok(selection.pack(open()?, &name, output)?)))
             }
-            _ => Err(NOT_A_FILE),
+            _ => Err(explain(&open, path, NOT_A_FILE)),
         }
     }
 
@@ -91,7 +97,8 @@ impl SavedFiles {
     ) -> Result<Vec<String>> {
         let (archive, mut warnings) = match self {
             Self::Archive(open) => {
-                let selection = Selection::find(open()?, &path.0)?.ok_or(FileError::Missing)?;
+                let selection = Selection::find(open()?, &path.0)?
+                    .ok_or_else(|| explain(open, path, FileError::Missing))?;
                 let archive = open()?;
                 (
                     Download::new(None, move |output| {
@@ -101,7 +108,8 @@ impl SavedFiles {
                 )
             }
             Self::Offsite(files) => {
-                let (scratch, warnings) = files.extract(path)?;
+                let (scratch, warnings) =
+                    files.extract(path).map_err(|it| files.explain(path, it))?;
                 if scratch.reaches(staging)? {
                     return rename_new(scratch.item(), staging.item()).map(|()| warnings);
                 }
@@ -169,6 +177,27 @@ impl fmt::Debug for Download {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Download").field("length", &self.length).finish_non_exhaustive()
     }
+}
+
+/// Replaces the error for a path of an archive, if a symbolic link on that path caused it.
+fn explain(open: &Opener, path: &VolumePath, error: FileError) -> FileError {
+    let Ok(archive) = open() else { return error };
+    let mut found = None;
+    let scanned = Member::scan(archive, |member, _| {
+        if member.kind() == FileType::Symlink && path.0.starts_with(&member.path) {
+            found = Some(link_error(&member.path, member.target()));
+        }
+        Ok(())
+    });
+    scanned.ok().and(found).unwrap_or(error)
+}
+
+fn link_error(link: &Path, target: &OsStr) -> FileError {
+    FileError::Conflict(format!(
+        "/{} is a symbolic link to {target:?}, and links in a backup are not followed: use the \
+         target's path",
+        link.display()
+    ))
 }
 
 /// Notes a member if it is the listed path, or one of its entries. Returns whether it is either.

@@ -139,12 +139,18 @@ impl VolumeFiles {
         let top = staging.item().directory()?;
         let names =
             Vec::from_iter(fs::read_dir(path_of(&top))?.take(2).flatten().map(|it| it.file_name()));
-        let item = match (&self.root.only, &names[..]) {
-            (Some(_), [only]) => Place(&top, only),
-            _ => staging.item(),
+        let is_link =
+            |name| self.root.directory(path).is_ok_and(|it| Place(&it, name).path().is_symlink());
+        let (item, path) = match (&self.root.only, &names[..]) {
+            (Some(_), [only]) => (Place(&top, only), path.clone()),
+            // Among several files, two could be written to the same target.
+            (None, [only]) if Place(&top, only).file().is_ok() && is_link(only.as_os_str()) => {
+                (Place(&top, only), self.root.resolve(&VolumePath(path.0.join(only)))?)
+            }
+            _ => (staging.item(), path.clone()),
         };
         let merge = Merge { owners, ..Merge::new(&self.root) };
-        warnings.extend(self.commit(item, path, merge, || Ok(()))?.warnings);
+        warnings.extend(self.commit(item, &path, merge, || Ok(()))?.warnings);
         // The owners of new files were set after the first flush.
         syncfs(&staging.directory)?;
         Ok(warnings)

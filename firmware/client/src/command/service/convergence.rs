@@ -267,6 +267,20 @@ fn judge(
     let status = service.update_status.as_ref();
     let (state, message) =
         status.map_or(("", ""), |status| (status.state.as_str(), status.message.as_str()));
+    if state == "paused" && is_restart(service) {
+        let name = &service.spec.name;
+        let reason = format!("service {name} failed to restart: see `bramble problems`");
+        return Progress::Stuck { reason };
+    }
+
+    /// Whether the last change only replaced the tasks.
+    fn is_restart(service: &types::service::Service) -> bool {
+        let Some(previous) = &service.previous_spec else { return false };
+        let (mut before, now) = (previous.task_template.clone(), &service.spec.task_template);
+        std::mem::replace(&mut before.force_update, now.force_update) != now.force_update
+            && before == *now
+    }
+
     if matches!(state, "paused" | "rollback_paused") {
         let state = state.replace('_', " ");
         return Progress::Stuck {

@@ -96,11 +96,13 @@ impl Files {
                 list(client, &file.find_in(client, &backup).await?, &format).await
             }
             Self::Cat { file, backup } => {
-                let file = file.find_in(client, &backup).await?;
+                let file = file.find_in(client, &backup).await?.or_single_file(client).await?;
                 save(client.open(&file.route("/content"), &file.query()).await?, Path::new("-"))
                     .await
             }
-            Self::Edit(file) => edit::edit(client, &file.find(client).await?).await,
+            Self::Edit(file) => {
+                edit::edit(client, &file.find(client).await?.or_single_file(client).await?).await
+            }
             Self::Mkdir(file) => {
                 let file = file.find(client).await?;
                 client.trigger(&file.route("/directory"), &file.query()).await.map(drop)
@@ -111,10 +113,7 @@ impl Files {
                 client.trigger(&file.route("/rename"), &file.query().with("to", to)).await.map(drop)
             }
             Self::Rm { file, recursive } => {
-                let file = file.find(client).await?;
-                client
-                    .delete(&file.route(""), &file.query().with_flag("recursive", recursive))
-                    .await
+                remove(client, &file.find(client).await?, recursive).await
             }
             Self::Chown { owner, file, recursive } => {
                 let file = file.find(client).await?;
@@ -171,6 +170,18 @@ async fn list(client: &Client, directory: &Remote, format: &ListFormat) -> Resul
         }
     }
     table.print(format)
+}
+
+async fn remove(client: &Client, file: &Remote, is_recursive: bool) -> Result<()> {
+    let (route, query) = (file.route(""), file.query().with_flag("recursive", is_recursive));
+    let Err(error) = client.delete(&route, &query).await else { return Ok(()) };
+    if !is_recursive
+        && error.downcast_ref::<Refused>().is_some_and(|it| it.status == StatusCode::CONFLICT)
+        && client.get::<FilePage>(&route, &file.query()).await.is_ok_and(|it| it.total > 0)
+    {
+        return Err(anyhow!("{error:#}; use -r to delete a directory with its contents"));
+    }
+    Err(error)
 }
 
 async fn restore(

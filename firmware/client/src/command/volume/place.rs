@@ -181,9 +181,15 @@ pub(super) fn choose(found: &[ListedVolume]) -> Result<&ListedVolume> {
         if let Some(replication) = replication(chosen) {
             bail!("volume {name} {}", replication.message);
         }
+        let first = match status.as_str() {
+            "unreachable" => "bring the node back online. If it is gone for good,",
+            "missing" => "reconnect its disk. If the data is gone for good,",
+            _ => "either",
+        };
         bail!(
-            "volume {name} on {hostname} is {status}: restore it with `bramble volume restore \
-             {name} --latest`, or give it up with `bramble volume discard {name}`"
+            "volume {name} on {hostname} is {status}: {first} restore the volume with \
+             `bramble volume restore {name} --latest`, or give it up with \
+             `bramble volume discard {name}`"
         );
     }
     Ok(chosen)
@@ -246,6 +252,14 @@ mod tests {
             users: users.iter().map(|&user| user.to_owned()).collect(),
             ..ListedVolume::default()
         }
+    }
+
+    #[test]
+    fn the_first_advice_for_an_unreachable_volume_loses_no_data() {
+        let away = [ListedVolume { status: "unreachable".into(), ..volume("pi-1", &[]) }];
+        assert!(
+            choose(&away).unwrap_err().to_string().contains("unreachable: bring the node back")
+        );
     }
 
     #[test]

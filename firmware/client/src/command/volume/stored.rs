@@ -34,6 +34,8 @@ pub struct Backups {
 pub(super) struct Stored {
     files: Vec<BackupFile>,
     candidates: Vec<Candidate>,
+    /// Whether a location could not be searched.
+    is_incomplete: bool,
 }
 
 impl Backups {
@@ -72,7 +74,7 @@ impl Stored {
         let query = Query::new().with_optional("location", from);
         let list: BackupList = client.get("/bramble/backups/files", &query).await?;
         warn(&list.warnings);
-        Ok(Self::new(list.backups))
+        Ok(Self { is_incomplete: !list.warnings.is_empty(), ..Self::new(list.backups) })
     }
 
     fn new(files: Vec<BackupFile>) -> Self {
@@ -83,7 +85,7 @@ impl Stored {
             ))
         });
         let (candidates, files) = parsed.unzip();
-        Self { files, candidates }
+        Self { files, candidates, is_incomplete: false }
     }
 
     /// The backup with a file name.
@@ -120,6 +122,12 @@ impl Stored {
             return Ok(&self.files[index]);
         }
         let Some(newest) = named.last() else {
+            if !self.is_incomplete && volume.is_some_and(ListedVolume::is_available) {
+                bail!(
+                    "no backup of volume {name} was found: it may not have been backed up yet. To \
+                     search elsewhere, use --from LOCATION or see `bramble offsite ls`"
+                );
+            }
             bail!(
                 "no backup of volume {name} was found: make its target available on a running \
                  node, or name a location with --from"

@@ -16,7 +16,7 @@ use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio_util::io::SyncIoBridge;
 
-use super::{Download, SavedFiles, offer};
+use super::{Download, SavedFiles, link_error, offer};
 use crate::{
     backup::offsite::{
         CHANGES_FILE, Form, Restic, ResticSetup, SavedVolume, extract_path, snapshot_path,
@@ -92,10 +92,12 @@ impl OffsiteFiles {
 
     pub(super) fn download(self, path: &VolumePath) -> Result<Download> {
         let saved = self.saved_path(path)?;
-        let (FilePage { entry, .. }, has_changed) =
-            self.read_directory(&saved, &PageRequest::default())?;
+        let (FilePage { entry, .. }, has_changed) = self
+            .read_directory(&saved, &PageRequest::default())
+            .map_err(|it| self.explain(path, it))?;
         match entry.kind {
-            FileKind::Link | FileKind::Special => Err(NOT_A_FILE),
+            FileKind::Link => Err(self.explain(path, NOT_A_FILE)),
+            FileKind::Special => Err(NOT_A_FILE),
             FileKind::File if !has_changed => Ok(Download::new(None, move |output| {
                 let mut file = self.dump(self.base(), &self.in_snapshot(&saved))?;
                 Ok(io::copy(&mut file, output).map(drop)?)
@@ -129,6 +131,28 @@ impl OffsiteFiles {
             staging.item(),
         )?;
         Ok((staging, warnings))
+    }
+
+    /// Replaces the error for a path, if a symbolic link on that path caused it.
+    pub(super) fn explain(&self, path: &VolumePath, error: FileError) -> FileError {
+        match error {
+            FileError::Missing | FileError::Invalid(_) => self.find_link(path).unwrap_or(error),
+            _ => error,
+        }
+    }
+
+    fn find_link(&self, path: &VolumePath) -> Option<FileError> {
+        let mut prefix = VolumePath::default();
+        for name in &path.0 {
+            prefix.0.push(name);
+            if self.list(&prefix, &PageRequest::default()).ok()?.entry.kind == FileKind::Link {
+                // `restic ls` omits the target.
+                let (staging, _) = self.extract(&prefix).ok()?;
+                let target = fs::read_link(staging.item().path()).ok()?;
+                return Some(link_error(&prefix.0, target.as_os_str()));
+            }
+        }
+        None
     }
 
     /// Also returns whether the path itself is among the changes.

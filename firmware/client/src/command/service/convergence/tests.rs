@@ -114,6 +114,15 @@ fn a_scheduled_job_has_converged_before_its_first_run() {
 }
 
 #[test]
+fn a_failed_restart_is_not_called_an_update() {
+    let mut web = service(1, 0, "paused");
+    web.previous_spec = Some(web.spec.clone());
+    web.spec.task_template.force_update += 1;
+    let reason = "service web failed to restart: see `bramble problems`".to_owned();
+    assert_eq!(judge(&web, &[], &BTreeSet::new()), Progress::Stuck { reason });
+}
+
+#[test]
 fn a_held_update_is_explained() {
     let mut held = service(1, 1, "updating");
     held.update_status.get_or_insert_default().message = Step::Held.encode("");

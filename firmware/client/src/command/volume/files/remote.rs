@@ -1,6 +1,7 @@
 //! The arguments that name a file in a volume or in one of its backups.
 
 use anyhow::{Result, bail};
+use bramble_api_types::files::FilePage;
 use clap::Args;
 
 use crate::{
@@ -51,6 +52,7 @@ pub(super) struct Remote {
 
 impl FileArgument {
     pub(super) async fn find(&self, client: &Client) -> Result<Remote> {
+        self.check_form(client).await?;
         let (node, volume, path) = self.parts();
         Ok(Remote { place: Place::find(client, volume, node).await?, path, backup: Vec::new() })
     }
@@ -62,6 +64,7 @@ impl FileArgument {
         {
             return self.find(client).await;
         }
+        self.check_form(client).await?;
         let (node, name, path) = self.parts();
         let copies = place::matching(place::all(client, node).await?, name);
         let volume = match place::choose(&copies) {
@@ -101,6 +104,24 @@ impl FileArgument {
         })
     }
 
+    /// Refuses `VOLUME/PATH`, which would be taken for `NODE/VOLUME` or for a bind mount.
+    async fn check_form(&self, client: &Client) -> Result<()> {
+        let text = self.path.trim_end_matches('/');
+        if text.contains(':') || !text.contains('/') {
+            return Ok(());
+        }
+        let volumes = place::all(client, None).await?;
+        let (node, name) = split_node(text);
+        if volumes.iter().any(|it| node.map_or(it.name == name, |node| place::is_on(it, node))) {
+            return Ok(());
+        }
+        let mut splits = text.rmatch_indices('/').map(|(at, _)| (&text[..at], &text[at + 1..]));
+        match splits.find(|(volume, _)| volumes.iter().any(|it| it.name == *volume)) {
+            Some((volume, path)) => bail!("expected VOLUME:PATH, as in `{volume}:{path}`"),
+            None => Ok(()),
+        }
+    }
+
     fn parts(&self) -> (Option<&str>, &str, String) {
         let (place, path) = self.path.split_once(':').unwrap_or((&self.path, ""));
         let (node, volume) = split_node(place);
@@ -115,6 +136,17 @@ impl BackupChoice {
 }
 
 impl Remote {
+    /// Lets the root of a single-file volume stand for its file.
+    pub(super) async fn or_single_file(mut self, client: &Client) -> Result<Self> {
+        if self.path == "/" && self.backup.is_empty() {
+            let page: FilePage = client.get(&self.route(""), &self.query()).await?;
+            if let (true, [file]) = (page.is_single_file, &page.entries[..]) {
+                self.path.push_str(&file.name);
+            }
+        }
+        Ok(self)
+    }
+
     pub(super) fn route(&self, suffix: &str) -> String {
         self.place.path(&format!("/files{suffix}"))
     }
