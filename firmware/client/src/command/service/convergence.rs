@@ -272,15 +272,6 @@ fn judge(
         let reason = format!("service {name} failed to restart: see `bramble problems`");
         return Progress::Stuck { reason };
     }
-
-    /// Whether the last change only replaced the tasks.
-    fn is_restart(service: &types::service::Service) -> bool {
-        let Some(previous) = &service.previous_spec else { return false };
-        let (mut before, now) = (previous.task_template.clone(), &service.spec.task_template);
-        std::mem::replace(&mut before.force_update, now.force_update) != now.force_update
-            && before == *now
-    }
-
     if matches!(state, "paused" | "rollback_paused") {
         let state = state.replace('_', " ");
         return Progress::Stuck {
@@ -337,6 +328,14 @@ fn judge(
         None => trouble(),
     };
     Progress::Going { running, wanted, trouble, is_failing }
+}
+
+/// Whether the last change only replaced the tasks.
+fn is_restart(service: &types::service::Service) -> bool {
+    let Some(previous) = &service.previous_spec else { return false };
+    let (mut before, now) = (previous.task_template.clone(), &service.spec.task_template);
+    std::mem::replace(&mut before.force_update, now.force_update) != now.force_update
+        && before == *now
 }
 
 /// A task that waits for a dependency or a volume is not unplaceable.
