@@ -38,8 +38,11 @@ fn pooled(unpooled: &Value, upstream: SocketAddrV4) -> Value {
     let marker = format!("/{}{ip}", MappedIngress::UNPOOLED_PREFIX);
     let is_suspended =
         json!({"file": {"root": MappedIngress::DASHBOARD_DIR, "try_files": [marker]}});
+    // A write must neither fail on a stale connection nor be repeated, as Go does if it has an
+    // `Idempotency-Key`.
+    let is_write = json!({"not": [{"method": ["GET", "HEAD", "OPTIONS"]}]});
     json!({"handler": "subroute", "routes": [
-        {"match": [is_suspended], "handle": [unpooled]},
+        {"match": [is_write, is_suspended], "handle": [unpooled]},
         {"handle": [handler]},
     ]})
 }

@@ -84,6 +84,7 @@ fn reused_connections_follow_scaling_an_update_and_a_lost_node() {
     scope(|scope| {
         let update = scope.spawn(|| project.run("docker service update -q --force web"));
         while !update.is_finished() {
+            client.send("GET", "web.local");
             client.send("POST", "web.local");
             sleep(Duration::from_millis(5));
         }
