@@ -31,8 +31,9 @@ const COMMANDS = ['restart_service', 'rollback_service', 'rollback_stack', 'back
 /** Several restores share one button, and one button always opens a page. @type {(all: Remedy[]) => Remedy[]} */
 function arrange(all) {
   const others = all.filter(({ action }) => action !== 'restore_volume');
-  const restores = all.length - others.length;
-  if (restores > 1) return [...others, { action: 'restore_volumes', target: '', label: `Restore ${restores} volumes` }];
+  const restores = new Map(all.filter((it) => !others.includes(it)).map((it) => [it.target, it]));
+  if (restores.size > 1) return [...others, { action: 'restore_volumes', target: '', label: 'Find backups' }];
+  if (restores.size === 1) return all.filter((it) => others.includes(it) || restores.get(it.target) === it);
   const hasPage = all.some(({ action }) => !COMMANDS.includes(action));
   return hasPage ? all : [...all, { action: 'inspect', target: '', label: 'Show details' }];
 }

@@ -32,7 +32,7 @@ pub enum Action {
     RollbackStack,
     /// Change a stack's Compose file.
     EditStack,
-    /// Restore a volume from a backup.
+    /// Find a volume's backups, and restore one.
     RestoreVolume,
     /// Run a volume's scheduled backup.
     BackUpVolume,
@@ -61,7 +61,7 @@ impl Remedy {
             Action::RollbackStack => ("Roll back", format!("stack rollback {word}")),
             Action::EditStack => ("Edit the Compose file", format!("stack export {word}")),
             Action::RestoreVolume => {
-                (&format!("Restore {name}"), format!("volume restore {word} --latest"))
+                (&format!("Find backups of {name}"), format!("volume backups {word}"))
             }
             Action::BackUpVolume => ("Back up now", format!("volume backup {word} --now")),
             Action::RemoveNode => ("Remove the node", format!("node rm {word}")),

@@ -33,7 +33,10 @@ pub(super) fn finding(state: &ClusterState, volume: &Volume) -> Option<Finding> 
     let mut problem = Problem::new(kind.names().0, Subject::volume(volume), since);
     if kind == Kind::VolumeUnavailable {
         problem.title = format!("Volume {name} is unavailable");
-        problem.remedies.extend(restore(state, volume));
+        if !volume.copy.is_path() && volume.nodes().count() <= 1 {
+            problem.remedies.extend(find_backups(state, volume));
+            problem.remedies.extend(restore_offsite(state, volume));
+        }
     } else {
         problem.title = format!("Volume {name} has only one current copy");
         problem.severity = Severity::Warning;
@@ -70,11 +73,8 @@ fn outage(state: &ClusterState, volume: &Volume) -> Option<String> {
     })
 }
 
-/// A restore, if the volume is backed up to a place that is still reachable.
-fn restore(state: &ClusterState, volume: &Volume) -> Option<Remedy> {
-    if volume.copy.is_path() || volume.nodes().count() > 1 {
-        return None;
-    }
+/// Lists the backups in a target that is still reachable. Only its disk shows whether there are any.
+fn find_backups(state: &ClusterState, volume: &Volume) -> Option<Remedy> {
     let (name, node) = (&volume.copy.name, state.node(volume.node));
     let is_up = |id| state.member(id).is_some_and(|it| it.status.state == NodeState::Ready);
     let is_reachable = target_of(state, volume).is_some_and(|target| match target {
@@ -86,11 +86,15 @@ fn restore(state: &ClusterState, volume: &Volume) -> Option<Remedy> {
             !is_beside(state, node, &target) && !warning::has_reported(node, &exposed)
         }),
     });
-    let remedy = Remedy::new(Action::RestoreVolume, name);
-    let never = About::NeverBackedUp(name.clone());
-    if is_reachable && !node.is_some_and(|node| warning::has_reported(node, &never)) {
-        return Some(remedy);
-    }
+    is_reachable.then(|| Remedy::new(Action::RestoreVolume, name))
+}
+
+fn restore_offsite(state: &ClusterState, volume: &Volume) -> Option<Remedy> {
+    let name = &volume.copy.name;
     state.offsite()?.report.volumes.keys().find(|id| descends_from(volume, **id))?;
-    Some(Remedy { command: format!("bramble offsite restore --volume {}", quoted(name)), ..remedy })
+    Some(Remedy {
+        command: format!("bramble offsite restore --volume {}", quoted(name)),
+        label: format!("Restore {name}"),
+        ..Remedy::new(Action::RestoreVolume, name)
+    })
 }

@@ -42,8 +42,6 @@ pub enum About {
     Volume(String),
     /// A volume's backup has failed or is overdue.
     Backup(String),
-    /// Every attempt to back up a volume has failed.
-    NeverBackedUp(String),
     /// A volume's backups would be lost with it.
     Unprotected(String),
     /// A stack's backup has failed.
@@ -182,7 +180,7 @@ impl Record {
         match &self.about {
             About::Source => (Topic::of(&self.source).kind, ""),
             About::Volume(name) => ("volumes", name),
-            About::Backup(name) | About::NeverBackedUp(name) => ("backup_failed", name),
+            About::Backup(name) => ("backup_failed", name),
             About::Unprotected(name) => ("backup_unprotected", name),
             About::StackBackup(name) => ("stack_backup_failed", name),
             About::StackUpdate(name) => ("stack_updates", name),
@@ -232,7 +230,7 @@ impl Record {
             (About::Volume(_), _) => {
                 (volume, format!("Volume {name} has a fault on {host}"), show("volume ls"))
             }
-            (About::Backup(_) | About::NeverBackedUp(_), _) => {
+            (About::Backup(_), _) => {
                 let remedy = Remedy::on_volume(Action::BackUpVolume, name, host);
                 (volume, format!("Volume {name} is not backed up"), remedy)
             }
@@ -270,9 +268,7 @@ impl Record {
                 let lost = local(name).filter(|it| it.replication.is_none());
                 Vec::from_iter(lost.map(|it| SubjectKind::Volume.key(it.copy.id)))
             }
-            About::Backup(name) | About::NeverBackedUp(name) => {
-                Vec::from_iter(local(name).and_then(target))
-            }
+            About::Backup(name) => Vec::from_iter(local(name).and_then(target)),
             About::StackBackup(name) => {
                 let tasks = state.services_of(name).flat_map(|it| state.tasks_of(it.id));
                 let volumes =

@@ -20,9 +20,7 @@ impl Status {
     }
 
     pub(super) fn warning(&self) -> Option<Warning> {
-        let has_only_failed = self.history.failures > 0 && self.history.succeeded_at.is_none();
-        let about = if has_only_failed { About::NeverBackedUp } else { About::Backup };
-        let failure = self.failure().map(|text| about(self.volume.clone()).warning(text));
+        let failure = self.failure().map(|text| About::Backup(self.volume.clone()).warning(text));
         failure.or_else(|| {
  Some(About::Unprotected(self.volume.clone()).warning(format!(
                 "volume {} is not protected: {}; set {BACKUP_TARGET_LABEL} to another node, disk or \
