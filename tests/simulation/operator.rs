@@ -71,7 +71,9 @@ impl World {
         match random.between(0, 99) {
             0..25 => update(scaled(service, &mut random)),
             25..55 => update(changed(service, &mut random, number)),
-            55..63 => Some(Command::RollbackService { id, version, message: String::new() }),
+            55..63 => {
+                Some(Command::RollbackService { id, version, message: String::new(), reason: None })
+            }
             63..70 => Some(Command::RemoveService { id }),
             70..95 => node_wish(state, &mut random),
             _ => {

@@ -11,15 +11,14 @@ use std::{
 };
 
 use bramble_cluster::{
-    AssignedTask, Content, Digest, ImageName, Peer, Platform, TaskId, TaskReport, TaskState,
-    TaskStatus, chain,
+    AssignedTask, Content, Digest, ImageName, Peer, Platform, StatusReason, TaskId, TaskReport,
+    TaskState, TaskStatus, chain,
 };
 use bramble_images::{
     BlobSource, BoardSource, Credentials, FetchError, ImageStore, Progress, PullError,
     RegistrySource, StoredImage,
 };
 use bramble_peering::Dial;
-use bramble_planner::waits::Step;
 use tokio::time::{sleep, timeout};
 
 use crate::{orders::Orders, outbox::Outbox};
@@ -198,18 +197,27 @@ impl Images {
             if told.elapsed() >= NEWS && total > 0 {
                 told = Instant::now();
                 let percent = bytes.saturating_mul(100) / total;
-                images.tell(id, Step::Pulling.encode(&format!("{name}, {percent} %")));
+                images.report_wait(
+                    id,
+                    format!("pulling {name}, {percent} %"),
+                    Some(StatusReason::Pulling),
+                );
             }
         }
     }
 
     /// Reports why a task is waiting.
     pub(crate) fn tell(&self, id: TaskId, error: String) {
+        self.report_wait(id, error, None);
+    }
+
+    fn report_wait(&self, id: TaskId, error: String, reason: Option<StatusReason>) {
         let status = TaskStatus {
             state: TaskState::Preparing,
             since: self.orders.now(),
             message: "preparing".into(),
             error: error.into(),
+            reason,
             ..TaskStatus::default()
         };
         self.outbox.put(TaskReport { id, status }, Instant::now());

@@ -17,6 +17,7 @@ pub mod disk;
 pub mod document;
 pub mod document_reference;
 pub mod endpoint;
+mod error_detail;
 pub mod exec;
 pub mod files;
 pub mod frames;
@@ -59,6 +60,7 @@ pub mod words;
 mod escaping;
 mod label_warnings;
 
+pub use error_detail::ErrorDetail;
 pub use escaping::escape;
 pub use json::{Driver, InvalidField, Version};
 pub use label_warnings::{LabelTarget, label_warnings, service_label_warnings};

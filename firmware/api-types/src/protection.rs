@@ -102,6 +102,9 @@ pub struct ApplicationStatus {
     pub is_running: bool,
     /// Its volumes and bind mounts.
     pub volumes: Vec<DataStatus>,
+    /// With `since_backup`, the time of that backup in whole seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_time: Option<String>,
 }
 
 /// One volume or bind mount of an [`ApplicationStatus`].

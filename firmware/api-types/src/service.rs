@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 pub use bramble_cluster::STACK_LABEL;
 use bramble_cluster::{
     ClusterState, Content, OnPartition, Rejection, RestartCondition, Service as ClusterService,
-    ServiceMode as ClusterServiceMode, ServiceSpec as ClusterServiceSpec,
+    ServiceMode as ClusterServiceMode, ServiceSpec as ClusterServiceSpec, StatusReason,
     UpdateConfig as ClusterUpdateConfig, limits,
 };
 use serde::{Deserialize, Serialize};
@@ -200,6 +200,16 @@ pub struct UpdateStatus {
     /// The reason for that state.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
+    /// The name of a [`StatusReason`]. Docker has no such field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+impl UpdateStatus {
+    /// What `message` is about.
+    pub fn reason(&self) -> Option<StatusReason> {
+        StatusReason::from_api(self.reason.as_deref(), &self.message)
+    }
 }
 
 /// The task counts of a service.
@@ -242,6 +252,7 @@ impl Service {
                 started_at: Some(rfc3339(status.started_at)),
                 completed_at: status.completed_at.map(rfc3339),
                 message: status.message.clone(),
+                reason: status.reason().map(|it| it.name().to_owned()),
             }),
             service_status: None,
             job_status: JobStatus::of(state, service),

@@ -6,7 +6,7 @@ use bramble_cluster::{DocumentKind, StackOwner};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    document::DocumentSpec, mount::Mount, network::NewNetwork, service::ServiceSpec,
+    ErrorDetail, document::DocumentSpec, mount::Mount, network::NewNetwork, service::ServiceSpec,
     volume::NewVolume,
 };
 
@@ -117,6 +117,8 @@ pub struct ErrorLocation {
     pub reason: String,
     /// A file that is referenced there and was not sent.
     pub missing: Option<String>,
+    /// What the node that has the files refines the location with.
+    pub detail: ErrorDetail,
 }
 
 /// An entry of `GET /bramble/stacks/{name}/updates`.
@@ -432,4 +434,6 @@ pub struct Layout {
     pub warnings: Vec<String>,
     /// The service that cannot be deployed, and the reason.
     pub refusal: Option<(String, String)>,
+    /// What the refusal concerns. Earlier releases omit it.
+    pub refusal_detail: Option<ErrorDetail>,
 }

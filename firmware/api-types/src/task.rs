@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use bramble_cluster::{ClusterState, PublishMode, Slot, Task as ClusterTask, TaskState};
+use bramble_cluster::{
+    ClusterState, PublishMode, Slot, StatusReason, Task as ClusterTask, TaskState,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -76,6 +78,16 @@ pub struct TaskStatus {
     pub container_status: Option<ContainerStatus>,
     /// The ports published in host mode.
     pub port_status: PortStatus,
+    /// The name of a [`StatusReason`]. Docker has no such field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+impl TaskStatus {
+    /// What `err` is about.
+    pub fn reason(&self) -> Option<StatusReason> {
+        StatusReason::from_api(self.reason.as_deref(), &self.err)
+    }
 }
 
 /// The ports published in host mode.
@@ -128,6 +140,7 @@ impl Task {
                 message: status.message.to_string(),
                 err: status.error.to_string(),
                 wait: None,
+                reason: status.reason().map(|it| it.name().to_owned()),
                 container_status: has_container.then(|| ContainerStatus {
                     container_id: task.id.to_string(),
                     pid: status.pid.unwrap_or(0),

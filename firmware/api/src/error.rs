@@ -27,6 +27,10 @@ impl IntoResponse for ApiError {
             let body = serde_json::json!({"message": message, "location": location});
             return (*status, Json(body)).into_response();
         }
+        if let ControlError::NeedsForce { status, message } = &self.0 {
+            let body = serde_json::json!({"message": message, "needs_force": true});
+            return (*status, Json(body)).into_response();
+        }
         let uncertain =
             matches!(self.0, ControlError::Uncertain(_)).then_some([(UNCERTAIN, "true")]);
         (self.0.status(), uncertain, Json(ErrorResponse { message: self.0.to_string() }))

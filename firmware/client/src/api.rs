@@ -54,6 +54,13 @@ pub(crate) fn is_not_found(error: &anyhow::Error) -> bool {
     error.downcast_ref::<Refused>().is_some_and(|it| it.status == StatusCode::NOT_FOUND)
 }
 
+/// Whether a node lacks the route, as opposed to the object. Earlier releases and Docker tell the two
+/// apart only in the message.
+pub(crate) fn is_unknown_route(error: &anyhow::Error) -> bool {
+    is_not_found(error)
+        && error.downcast_ref::<Refused>().is_some_and(|it| it.message.contains("page not found"))
+}
+
 /// A URL query string.
 #[derive(Debug, Default)]
 pub struct Query(String);

@@ -88,8 +88,8 @@ impl ClusterState {
                 self.enforce_routes(*id, spec)?;
                 self.update_service(*id, *version, spec, stamp)
             }
-            Command::RollbackService { id, version, message } => {
-                self.rollback_service(*id, *version, message, stamp)
+            Command::RollbackService { id, version, message, reason } => {
+                self.rollback_service(*id, *version, message, *reason, stamp)
             }
             Command::RemoveService { id } => self.remove_service(*id, stamp),
             Command::SetUpdateStatus { id, version, status } => {
@@ -99,8 +99,8 @@ impl ClusterState {
             Command::AssignTask { id, version, node, addresses } => {
                 self.assign_task(*id, *version, (*node, addresses), stamp)
             }
-            Command::ExplainTask { id, version, error } => {
-                self.explain_task(*id, *version, error, stamp)
+            Command::ExplainTask { id, version, error, reason } => {
+                self.explain_task(*id, *version, error, *reason, stamp)
             }
             Command::SetDesiredState { id, desired } => {
                 self.set_desired_state(*id, *desired, stamp)

@@ -7,8 +7,8 @@ use crate::{
     DesiredState, Digest, DocumentId, DocumentSpec, Endpoint, Guest, Image, JoinSecrets, NetworkId,
     NetworkSpec, Node, NodeDescription, NodeId, NodeSpec, NodeState, OsRolloutCommand,
     PasswordHash, PrefetchCommand, Restarts, RestoreStep, Role, ServiceId, ServiceSpec, Slot,
-    StackDeployment, Subnet, TaskCause, TaskId, TaskReport, Timestamp, UnlockKey, UpdateStatus,
-    Version, VolumeCommand,
+    StackDeployment, StatusReason, Subnet, TaskCause, TaskId, TaskReport, Timestamp, UnlockKey,
+    UpdateStatus, Version, VolumeCommand,
 };
 
 /// What the log holds: commands that were proposed together, and when.
@@ -102,6 +102,8 @@ pub enum Command {
         version: Version,
         /// The reason.
         message: String,
+        /// What that text is about.
+        reason: Option<StatusReason>,
     },
     /// Removes a service; its tasks stop and are forgotten.
     RemoveService {
@@ -138,6 +140,8 @@ pub enum Command {
         version: Version,
         /// Why, in one line.
         error: String,
+        /// What that text is about.
+        reason: Option<StatusReason>,
     },
     /// Sets a task's desired state.
     SetDesiredState {

@@ -64,6 +64,8 @@ pub enum Feature {
     LocalCa,
     /// Notification channels.
     Notifications,
+    /// Typed reasons in the status of tasks and rolling updates.
+    StatusReasons,
 }
 
 /// A member's release lacks a feature.
@@ -101,6 +103,12 @@ impl Feature {
             Self::RegistryLogins => Command::RemoveRegistryLogin(String::new()),
             Self::FirstPassword => Command::SwapOwnerPassword(None, Box::default()),
             Self::Notifications => NotificationCommand::RemoveChannel(String::new()).into(),
+            Self::StatusReasons => Command::ExplainTask {
+                id: crate::TaskId::from_random(0),
+                version: Default::default(),
+                error: String::new(),
+                reason: Some(crate::StatusReason::Unhealthy),
+            },
             Self::NodeNames => Command::RenameNode(NodeId::from_random(0), String::new()),
             Self::Settings => {
                 let settings = crate::settings::Settings([Default::default()].into());
@@ -167,6 +175,7 @@ impl fmt::Display for Feature {
             Self::RegistryLogins => "stored registry logins",
             Self::FirstPassword => "passwords from Raspberry Pi Imager",
             Self::Notifications => "notifications",
+            Self::StatusReasons => "status reasons",
             Self::NodeNames => "renaming and rejecting nodes",
             Self::Settings => "cluster settings",
             Self::LocalCa => "the local CA",

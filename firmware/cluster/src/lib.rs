@@ -97,6 +97,7 @@ mod spec;
 mod stack;
 mod stack_files;
 mod state;
+mod status_reason;
 mod subnet;
 mod table;
 mod task;
@@ -189,6 +190,7 @@ pub use spec::{
 pub use stack::{RevisionOutcome, STACK_LABEL, Stack, StackDeployment, StackOwner, StackRevision};
 pub use stack_files::{CONTENT_LABEL, CONTENT_ROOT, SUBPATH_LABEL};
 pub use state::ClusterState;
+pub use status_reason::StatusReason;
 pub use subnet::{ParseSubnetError, Subnet};
 pub use table::{Named, Objects};
 pub use task::{DesiredState, Origin, Restarts, Slot, Task, TaskCause, TaskState, TaskStatus};

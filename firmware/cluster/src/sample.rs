@@ -423,12 +423,14 @@ pub(crate) fn every_command() -> Vec<Command> {
         exit_code: Some(-1),
         is_out_of_memory: true,
         pid: Some(77),
+        reason: None,
     };
     let update = UpdateStatus {
         state: UpdateState::Paused,
         started_at: at(6),
         completed_at: Some(at(7)),
         message: text(),
+        reason: None,
     };
     let secrets = JoinSecrets { worker: [1; 16], manager: [2; 16] };
     vec![
@@ -441,12 +443,12 @@ pub(crate) fn every_command() -> Vec<Command> {
         Command::SetNodeRole { id: node, role: Role::Manager },
         Command::CreateService { id: service, spec: Box::new(full_spec()) },
         Command::UpdateService { id: service, version, spec: Box::new(spec("web")) },
-        Command::RollbackService { id: service, version, message: text() },
+        Command::RollbackService { id: service, version, message: text(), reason: None },
         Command::RemoveService { id: service },
         Command::SetUpdateStatus { id: service, version, status: update },
         new_task(1, 8, 1, Some(3)),
         Command::AssignTask { id: task, version, node, addresses: Vec::new() },
-        Command::ExplainTask { id: task, version, error: text() },
+        Command::ExplainTask { id: task, version, error: text(), reason: None },
         Command::SetDesiredState { id: task, desired: DesiredState::Remove },
         Command::RemoveTask { id: task },
         Command::ReportTasks { node, reports: vec![TaskReport { id: task, status }] },

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, fmt, net::IpAddr, sync::Arc, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Address, Content, Kind, Labels, Named, NodeId, Prefetch, ServiceId, Slot, TaskSpec, Timestamp,
-    Version, VolumePlace, limits,
+    Address, Content, Kind, Labels, Named, NodeId, Prefetch, ServiceId, Slot, StatusReason,
+    TaskSpec, Timestamp, Version, VolumePlace, limits,
 };
 
 /// A service's virtual IPs and ports, as allocated by the leader.
@@ -210,6 +210,8 @@ pub struct UpdateStatus {
     pub completed_at: Option<Timestamp>,
     /// A human-readable reason, or empty.
     pub message: String,
+    /// The stored reason. Read it with [`Self::reason()`].
+    pub reason: Option<StatusReason>,
 }
 
 /// How far a rollout is (the Docker API's `UpdateStatus.State`).

@@ -5,7 +5,9 @@ use std::{ops::Deref, sync::Arc};
 use arcstr::{ArcStr, literal};
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, NodeId, ServiceId, TaskId, TaskSpec, Timestamp, Version, limits};
+use crate::{
+    Address, NodeId, ServiceId, StatusReason, TaskId, TaskSpec, Timestamp, Version, limits,
+};
 
 /// One run of a service's container on one node. The fields of its [`Origin`] read as its own.
 ///
@@ -194,6 +196,8 @@ pub struct TaskStatus {
     pub is_out_of_memory: bool,
     /// The container's process on its node, while it runs.
     pub pid: Option<u32>,
+    /// The stored reason. Read it with [`Self::reason()`].
+    pub reason: Option<StatusReason>,
 }
 
 impl TaskStatus {

@@ -11,12 +11,13 @@ mod submission;
 use std::{collections::BTreeSet, fmt::Display};
 
 use bramble_api_types::{
+    ErrorDetail,
     document::{Document, DocumentSpec},
     network::Network,
     service::{Service, ServiceSpec},
     stack::{Accepted, Change, DeployRequest, Layout, LayoutRequest},
 };
-use bramble_cluster::DocumentKind;
+use bramble_cluster::{DocumentKind, Rejection};
 
 #[cfg(unix)]
 pub use self::content::inode_identity;
@@ -168,14 +169,20 @@ fn with_defaults(
     new: &ServiceSpec,
     old: Option<&mut ServiceSpec>,
 ) -> Result<ServiceSpec, ComposeError> {
-    let refuse = |error: &dyn Display| stack.refuse(&new.name, error.to_string());
+    let refuse = |error: &dyn Display, field: &str| {
+        stack.refuse(&new.name, error.to_string()).with_detail(ErrorDetail::of_field(field))
+    };
     let mut stored = None;
     if let Some(old) = old {
-        let spec = old.clone().into_cluster(None).map_err(|error| refuse(&error))?;
+        let spec = old.clone().into_cluster(None).map_err(|error| refuse(&error, &error.field))?;
         *old = ServiceSpec::from_cluster(stored.insert(spec));
     }
-    let spec = new.clone().into_cluster(stored.as_ref()).map_err(|error| refuse(&error))?;
-    bramble_cluster::validate::service_spec(&spec).map_err(|error| refuse(&error))?;
+    let spec =
+        new.clone().into_cluster(stored.as_ref()).map_err(|error| refuse(&error, &error.field))?;
+    bramble_cluster::validate::service_spec(&spec).map_err(|error| match &error {
+        Rejection::Invalid { field, .. } => refuse(&error, field),
+        _ => refuse(&error, ""),
+    })?;
     Ok(ServiceSpec::from_cluster(&spec))
 }
 

@@ -1,14 +1,16 @@
 //! Parser for `.env` and `env_file` files.
 
-use crate::{budget::Budget, files::Environment, template::substitute};
+use bramble_api_types::ErrorDetail;
+
+use crate::{ComposeError, budget::Budget, files::Environment, template::substitute};
 
 /// Parses an environment file. Values may refer to earlier variables or to those in `outer`.
 pub(crate) fn read(
     text: &str,
     outer: &Environment,
     budget: &mut Budget,
-) -> Result<Environment, String> {
-    budget.spend(text.len())?;
+) -> Result<Environment, ComposeError> {
+    budget.spend(text.len()).map_err(ComposeError::new)?;
     let mut found = Environment::new();
     let mut rest = text.strip_prefix('\u{feff}').unwrap_or(text);
     let line_of = |rest: &str| text[..text.len() - rest.len()].matches('\n').count() + 1;
@@ -22,7 +24,10 @@ pub(crate) fn read(
             continue;
         }
         let begin = rest;
-        let fail = |reason: String| format!("line {}: {reason}", line_of(begin));
+        let fail = |reason: String| {
+            let line = line_of(begin);
+            ComposeError::new(format!("line {line}: {reason}")).with_detail(ErrorDetail::Line(line))
+        };
         rest = match rest.strip_prefix("export") {
             Some(after) if after.starts_with([' ', '\t']) => after.trim_start(),
             _ => rest,
@@ -111,7 +116,7 @@ mod tests {
         );
         assert!(
             read("A='open", &outer, &mut Budget::default())
-                .is_err_and(|error| error.starts_with("line 1"))
+                .is_err_and(|error| error.detail == ErrorDetail::Line(1))
         );
     }
 }

@@ -1,5 +1,9 @@
 //! Compose file errors.
 
+use std::{io, path::Path};
+
+use bramble_api_types::ErrorDetail;
+
 /// An error in a Compose file, with its location.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}{reason}", where_it_is(.file, *.line, .place))]
@@ -12,15 +16,42 @@ pub struct ComposeError {
     pub place: String,
     /// The error message.
     pub reason: String,
+    /// What an editor can point to.
+    pub detail: ErrorDetail,
 }
 
 impl ComposeError {
     pub(crate) fn new(reason: impl Into<String>) -> Self {
-        Self { file: String::new(), line: 0, place: String::new(), reason: reason.into() }
+        Self {
+            file: String::new(),
+            line: 0,
+            place: String::new(),
+            reason: reason.into(),
+            detail: ErrorDetail::Whole,
+        }
     }
 
     pub(crate) fn at(place: &[String], reason: impl Into<String>) -> Self {
         Self { place: place.join("."), ..Self::new(reason) }
+    }
+
+    /// Sets what an editor can point to.
+    #[must_use]
+    pub fn with_detail(self, detail: ErrorDetail) -> Self {
+        Self { detail, ..self }
+    }
+
+    pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Self {
+        Self::new(format!("failed to read the file: {error}")).caused_by(path, error)
+    }
+
+    /// Takes the detail from a failed read.
+    pub(crate) fn caused_by(self, path: &Path, error: &io::Error) -> Self {
+        if error.kind() == io::ErrorKind::NotFound {
+            return self.with_detail(ErrorDetail::MissingFile(path.display().to_string()));
+        }
+        let inner = error.get_ref().and_then(|it| it.downcast_ref::<Self>());
+        self.with_detail(inner.map(|it| it.detail.clone()).unwrap_or_default())
     }
 
     /// Names the file unless another is named already.

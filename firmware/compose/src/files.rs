@@ -2,6 +2,10 @@
 
 use std::{collections::BTreeMap, io, path::Path};
 
+use bramble_api_types::ErrorDetail;
+
+use crate::ComposeError;
+
 /// Maximum size of a text file.
 const BYTES: usize = 1 << 20;
 
@@ -36,15 +40,15 @@ pub(crate) fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::IsADirectory)
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, ComposeError> {
     let (units, rest) = bytes.as_chunks::<2>();
     let text: Result<String, _> = char::decode_utf16(units.iter().copied().map(unit)).collect();
     let text = text.ok().filter(|text| rest.is_empty() && !text.contains('\0'));
-    text.ok_or_else(|| "the file is not valid UTF-16: save it as UTF-8".to_owned())
+    text.ok_or_else(|| ComposeError::new("the file is not valid UTF-16: save it as UTF-8"))
 }
 
 /// Accepts another encoding only in comments. Guessing it for a value could change a password.
-fn utf8(bytes: &[u8]) -> Result<String, String> {
+fn utf8(bytes: &[u8]) -> Result<String, ComposeError> {
     for (line, number) in bytes.split(|byte| *byte == b'\n').zip(1..) {
         let Some(chunk) = line.utf8_chunks().next().filter(|it| !it.invalid().is_empty()) else {
             continue;
@@ -54,7 +58,8 @@ fn utf8(bytes: &[u8]) -> Result<String, String> {
         let is_comment = chunk.valid().trim_start().starts_with('#')
             || chunk.valid().split_once(" #").is_some_and(|(code, _)| is_unquoted(code));
         if !is_comment {
-            return Err(format!("line {number} is not valid UTF-8: save the file as UTF-8"));
+            let reason = format!("line {number} is not valid UTF-8: save the file as UTF-8");
+            return Err(ComposeError::new(reason).with_detail(ErrorDetail::Line(number)));
         }
     }
     Ok(String::from_utf8_lossy(bytes).into_owned())

@@ -77,13 +77,11 @@ fn one(
             Ok(text) => text,
             Err(error) if environment_files.is_null() && is_absent(&error) => continue,
             Err(error) => {
-                return Err(
-                    ComposeError::new(format!("failed to read the file: {error}")).in_file(&name)
-                );
+                return Err(ComposeError::unreadable(&folder.join(file), &error).in_file(&name));
             }
         };
         let found = dotenv::read(&text, &outer, &mut loading.budget)
-            .map_err(|reason| ComposeError::new(reason).in_file(&name))?;
+            .map_err(|error| error.in_file(&name))?;
         for (name, value) in found {
             loading.environment.entry(name).or_insert(value);
         }

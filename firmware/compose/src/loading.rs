@@ -63,9 +63,8 @@ impl<'a> Loading<'a> {
         file: &Path,
     ) -> Result<Vec<Document>, ComposeError> {
         let name = file.display().to_string();
-        let text = text(self.files, &folder.join(file)).map_err(|error| {
-            ComposeError::new(format!("failed to read the file: {error}")).in_file(&name)
-        })?;
+        let text = text(self.files, &folder.join(file))
+            .map_err(|error| ComposeError::unreadable(&folder.join(file), &error).in_file(&name))?;
         self.spend(text.len()).map_err(|error| error.in_file(&name))?;
         let mut documents = yaml::read(&text).map_err(|error| error.in_file(&name))?;
         documents.retain(|document| !document.root.is_null());

@@ -72,14 +72,20 @@ pub(crate) fn read_files(
             let mut found = Environment::new();
             for file in &named {
                 let path = file.as_str().or_else(|| file["path"].as_str()).unwrap_or_default();
-                let fail = |reason: String| ComposeError::new(reason).in_file(path);
+                let fail = |error: ComposeError| error.in_file(path);
                 let text = match text(files, &folder.join(path)) {
                     Ok(text) => text,
                     Err(error) if file["required"] == json!(false) && is_absent(&error) => continue,
-                    Err(error) => return Err(fail(format!("failed to read the file: {error}"))),
+                    Err(error) => {
+                        return Err(fail(ComposeError::unreadable(&folder.join(path), &error)));
+                    }
                 };
                 found.extend(match file["format"].as_str() {
-                    Some("raw") => budget.spend(text.len()).map(|()| raw(&text)).map_err(fail)?,
+                    Some("raw") => budget
+                        .spend(text.len())
+                        .map(|()| raw(&text))
+                        .map_err(ComposeError::new)
+                        .map_err(fail)?,
                     _ => dotenv::read(&text, environment, budget).map_err(fail)?,
                 });
             }

@@ -65,9 +65,9 @@ pub(crate) fn environment(
         let found = match text(files, &directory.join(file)) {
             Ok(text) => dotenv::read(&text, &environment, budget),
             Err(error) if env_files.is_empty() && is_absent(&error) => continue,
-            Err(error) => Err(format!("failed to read the file: {error}")),
+            Err(error) => Err(ComposeError::unreadable(&directory.join(file), &error)),
         };
-        let found = found.map_err(|it| ComposeError::new(it).in_file(&file.to_string_lossy()))?;
+        let found = found.map_err(|it| it.in_file(&file.to_string_lossy()))?;
         environment.extend(found.into_iter().filter(|(name, _)| !outer.contains_key(name)));
     }
     Ok(environment)

@@ -202,9 +202,10 @@ fn content(
     let Some(file) = object["file"].as_str() else {
         return Err(refuse("no content: set file, environment or content".to_owned()));
     };
+    let path = folder.join(file);
     files
-        .read(&folder.join(file))
-        .map_err(|error| refuse(format!("failed to read {file}: {error}")))
+        .read(&path)
+        .map_err(|error| refuse(format!("failed to read {file}: {error}")).caused_by(&path, &error))
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub(super) struct Settings {
 /// The result of validating settings.
 pub(super) struct Sifted {
     pub(super) config: Config,
-    pub(super) problems: Vec<String>,
+    pub(super) problems: Vec<Problem>,
     /// Whether a rejected setting may have been meant for `[wifi]`.
     pub(super) may_affect_wifi: bool,
 }
@@ -52,16 +52,21 @@ impl Settings {
     }
 }
 
+/// A line number, or 0 if there is none, and an error.
+type Problem = (usize, String);
+
 /// Parses the settings, and reports the lines with syntax errors.
-pub(super) fn gather(decoded: &Text) -> (Settings, Vec<String>) {
-    let mut problems: Vec<_> = decoded.warnings.iter().map(ToString::to_string).collect();
+pub(super) fn gather(decoded: &Text) -> (Settings, Vec<Problem>) {
+    let mut problems: Vec<_> =
+        decoded.warnings.iter().map(|it| (it.line, it.cause.clone())).collect();
     let text = &decoded.toml;
     let mut end = text.len().min(TEXT_MAX);
     while !text.is_char_boundary(end) {
         end -= 1;
     }
     if end < text.len() {
-        problems.push(format!("the file is longer than {TEXT_MAX} bytes; the rest is ignored"));
+        problems
+            .push((0, format!("the file is longer than {TEXT_MAX} bytes; the rest is ignored")));
     }
     let text = &text[..end];
     let settings = match (text.parse::<Table>(), DeTable::parse(text)) {
@@ -78,7 +83,7 @@ pub(super) fn sift(settings: Settings) -> Sifted {
     let Settings { table, lines, .. } = settings;
     let mut may_affect_wifi = false;
     // By line, then in no particular order.
-    let mut problems: Vec<(usize, String)> = Vec::new();
+    let mut problems: Vec<Problem> = Vec::new();
     let mut sound = Table::new();
     for (section, content) in table {
         let line = lines.get(&section).copied().unwrap_or(0);
@@ -112,11 +117,7 @@ pub(super) fn sift(settings: Settings) -> Sifted {
         Config::default()
     });
     problems.sort();
-    let told = problems.into_iter().map(|(line, problem)| match line {
-        0 => problem,
-        line => format!("line {line}: {problem}"),
-    });
-    Sifted { config, problems: curbed(told.collect()), may_affect_wifi }
+    Sifted { config, problems: curbed(problems), may_affect_wifi }
 }
 
 /// The valid part of a value, and the error for the rest. Lists and tables can be partly valid.
@@ -176,7 +177,7 @@ fn key_lines(text: &str, table: &DeTable<'_>) -> BTreeMap<String, usize> {
 }
 
 /// Parses invalid TOML one line, or one multi-line value, at a time.
-fn by_lines(text: &str, decoded: &Text, problems: &mut Vec<String>) -> Settings {
+fn by_lines(text: &str, decoded: &Text, problems: &mut Vec<Problem>) -> Settings {
     let lines: Vec<&str> = text.lines().map(|line| line.trim_end_matches('\r')).collect();
     let mut settings = Settings::default();
     // The current section; `None` after an invalid header.
@@ -199,13 +200,13 @@ fn by_lines(text: &str, decoded: &Text, problems: &mut Vec<String>) -> Settings 
                 None => {
                     let usual = "invalid section header: expected a header such as [board]";
                     let cause = decoded.cause(number).unwrap_or_else(|| usual.to_owned());
-                    problems.push(format!("line {number}: {cause}"));
+                    problems.push((number, cause));
                 }
             }
             continue;
         }
         let Some(path) = &section else {
-            problems.push(format!("line {number}: ignored because its section header is invalid"));
+            problems.push((number, "ignored because its section header is invalid".to_owned()));
             continue;
         };
         // Searching for the end of unterminated values is slow.
@@ -214,7 +215,7 @@ fn by_lines(text: &str, decoded: &Text, problems: &mut Vec<String>) -> Settings 
             Ok(found) => found,
             Err(message) => {
                 let cause = decoded.cause(number).unwrap_or_else(|| advice(line, message));
-                problems.push(format!("line {number}: {cause}"));
+                problems.push((number, cause));
                 continue;
             }
         };
@@ -227,7 +228,7 @@ fn by_lines(text: &str, decoded: &Text, problems: &mut Vec<String>) -> Settings 
         merge(&mut settings.table, path_table(path, entry), &mut is_repeated);
         if is_repeated {
             settings.has_duplicate = true;
-            problems.push(format!("line {number}: duplicate definition; the first one is used"));
+            problems.push((number, "duplicate definition; the first one is used".to_owned()));
         }
     }
     settings
@@ -293,11 +294,11 @@ fn merge(into: &mut Table, from: Table, is_repeated: &mut bool) {
     }
 }
 
-fn curbed(mut problems: Vec<String>) -> Vec<String> {
+fn curbed(mut problems: Vec<Problem>) -> Vec<Problem> {
     if problems.len() > PROBLEMS_MAX {
         let more = problems.len() - PROBLEMS_MAX;
         problems.truncate(PROBLEMS_MAX);
-        problems.push(format!("{more} more lines have errors"));
+        problems.push((0, format!("{more} more lines have errors")));
     }
     problems
 }

@@ -289,16 +289,24 @@ impl Config {
     /// Reads the valid settings in the contents of a file, and reports the others by line and key,
     /// never with a value that may be a secret.
     pub fn read_lenient(file: &(impl AsRef<[u8]> + ?Sized)) -> (Self, Vec<String>) {
+        let (config, problems) = Self::read_with_lines(file);
+        let problems = problems.into_iter().map(|(line, text)| match line {
+            0 => text,
+            line => format!("line {line}: {text}"),
+        });
+        (config, problems.collect())
+    }
+
+    /// [`Self::read_lenient`] with separate line numbers, which are 0 if unknown.
+    pub fn read_with_lines(file: &(impl AsRef<[u8]> + ?Sized)) -> (Self, Vec<(usize, String)>) {
         let (settings, mut problems) = lenient::gather(&Text::decode(file.as_ref()));
         let has_unread_lines = !problems.is_empty();
         let lenient::Sifted { mut config, problems: unsound, may_affect_wifi } =
             lenient::sift(settings);
         problems.extend(unsound);
-        problems.extend(network::refuse_downgrade(
-            &mut config.wifi,
-            has_unread_lines || may_affect_wifi,
-        ));
-        problems.extend(config.settle());
+        let downgrade =
+            network::refuse_downgrade(&mut config.wifi, has_unread_lines || may_affect_wifi);
+        problems.extend(downgrade.into_iter().chain(config.settle()).map(|text| (0, text)));
         (config, problems)
     }
 

@@ -70,6 +70,7 @@ mod root;
 mod runtime_spec;
 mod seccomp;
 mod spec;
+mod start_failure;
 mod status;
 mod terminal_size;
 mod unwritable;
@@ -105,6 +106,7 @@ pub use request::{
 pub use root::ContainerRoot;
 pub use runtime_spec::Bind;
 pub use spec::{LEAST_MEMORY, SpecError, check_request, file_owner, identity, signal_number};
+pub use start_failure::StartFailure;
 pub use status::{ContainerExit, ContainerState, ContainerStatus, ExecId, KeeperEvent};
 pub use terminal_size::TerminalSize;
 pub use unwritable::Unwritable;

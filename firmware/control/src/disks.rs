@@ -11,8 +11,9 @@ use bramble_cluster::{
     BackupTarget, ClusterState, Command, DiskCommand, DiskSpec, Feature, NodeId, NodeState,
     is_within,
 };
-use bramble_storage::disks::BOOT_DISK;
+use bramble_storage::disks::{BOOT_DISK, DiskError};
 use futures_util::future::join_all;
+use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -83,7 +84,11 @@ pub async fn add(control: &Control, request: AddRequest) -> Result<(), ControlEr
         ("", None) => format!("/mnt/{name}"),
         (path, _) => path.strip_suffix('/').unwrap_or(path).to_owned(),
     };
-    state.check_disk(&name, &disk, request.force)?;
+    state.check_disk(&name, &disk, true)?;
+    state.check_disk(&name, &disk, request.force).map_err(|it| ControlError::NeedsForce {
+        status: StatusCode::BAD_REQUEST,
+        message: it.to_string(),
+    })?;
     let encoded = bramble_cluster::format::encode(&disk);
     let trial = Trial { name: name.clone(), disk: encoded, force: request.force };
     let call = Call::post(format!("{NODE_ROUTE}/test"), &trial);
@@ -92,10 +97,18 @@ pub async fn add(control: &Control, request: AddRequest) -> Result<(), ControlEr
             true => test(control, &trial).await,
             false => peer::call(control, node, &call).await,
         };
-        result.map_err(|error| format!("{}: {error}; nothing was changed", state.hostname(node)))
+        result.map_err(|error| {
+            let message = format!("{}: {error}; nothing was changed", state.hostname(node));
+            match error {
+                ControlError::NeedsForce { status, .. } => {
+                    ControlError::NeedsForce { status, message }
+                }
+                _ => ControlError::Conflict(message),
+            }
+        })
     };
     let results = join_all(ready(control).map(attempt)).await;
-    results.into_iter().collect::<Result<(), _>>().map_err(ControlError::Conflict)?;
+    results.into_iter().collect::<Result<(), _>>()?;
     let set = DiskCommand::Set { name: name.clone(), disk: Box::new(disk), force: request.force };
     control.cluster.change(Command::Disk(set)).await?;
     let mut states = control.cluster.states.clone();
@@ -108,7 +121,12 @@ pub async fn test(control: &Control, trial: &Trial) -> Result<(), ControlError> 
     let disk: DiskSpec = bramble_cluster::format::decode_whole(&trial.disk)
         .map_err(|error| ControlError::BadRequest(error.to_string()))?;
     disk.validate(&trial.name)?;
-    Ok(control.disks.test(trial.name.clone(), disk, trial.force).await?)
+    control.disks.test(trial.name.clone(), disk, trial.force).await.map_err(|error| match error {
+        DiskError::Refused(message) => {
+            ControlError::NeedsForce { status: StatusCode::CONFLICT, message }
+        }
+        error => error.into(),
+    })
 }
 
 /// Forgets a disk or share. Its files stay on it.

@@ -54,6 +54,14 @@ pub enum ControlError {
     /// The request conflicts with the current state.
     #[error("{0}")]
     Conflict(String),
+    /// The request would hide or replace something, and must be forced.
+    #[error("{message}")]
+    NeedsForce {
+        /// The HTTP status.
+        status: StatusCode,
+        /// The reason.
+        message: String,
+    },
     /// A Docker feature that Bramble does not support.
     #[error("{0}")]
     Unsupported(String),
@@ -123,7 +131,9 @@ impl ControlError {
             }
             Self::Conflict(_) => StatusCode::CONFLICT,
             Self::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
-            Self::Refused { status, .. } | Self::Located { status, .. } => *status,
+            Self::Refused { status, .. }
+            | Self::Located { status, .. }
+            | Self::NeedsForce { status, .. } => *status,
             Self::Unavailable(_) | Self::Uncertain(_) | Self::Standalone | Self::Discovering => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
@@ -293,8 +303,8 @@ impl From<DiskError> for ControlError {
 impl From<ComposeError> for ControlError {
     fn from(error: ComposeError) -> Self {
         let message = error.to_string();
-        let ComposeError { file, line, place: key, reason } = error;
-        let location = Box::new(ErrorLocation { file, line, key, reason, missing: None });
+        let ComposeError { file, line, place: key, reason, detail } = error;
+        let location = Box::new(ErrorLocation { file, line, key, reason, missing: None, detail });
         Self::Located { status: StatusCode::BAD_REQUEST, message, location }
     }
 }

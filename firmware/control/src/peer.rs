@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 
-use bramble_api_types::system::ErrorResponse;
+use bramble_api_types::stack::ErrorLocation;
 use bramble_cluster::NodeId;
 use bramble_http::Body;
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use hyper::{
     body::Incoming,
     header::{self, HeaderName, HeaderValue},
 };
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
 use crate::{Control, ControlError, lookup};
@@ -189,9 +189,24 @@ pub async fn check(response: Response<Incoming>) -> Result<Incoming, ControlErro
     if status.is_success() {
         return Ok(response.into_body());
     }
-    let message = serde_json::from_slice::<ErrorResponse>(&buffer(response.into_body()).await?)
-        .map_or_else(|_| format!("the node returned {status}"), |error| error.message);
-    Err(ControlError::Refused { status, message })
+    Err(match serde_json::from_slice(&buffer(response.into_body()).await?) {
+        Ok(ErrorBody { message, location: Some(location), .. }) => {
+            ControlError::Located { status, message, location }
+        }
+        Ok(ErrorBody { message, needs_force: true, .. }) => {
+            ControlError::NeedsForce { status, message }
+        }
+        Ok(ErrorBody { message, .. }) => ControlError::Refused { status, message },
+        Err(_) => ControlError::Refused { status, message: format!("the node returned {status}") },
+    })
+}
+
+#[derive(Deserialize)]
+struct ErrorBody {
+    message: String,
+    location: Option<Box<ErrorLocation>>,
+    #[serde(default)]
+    needs_force: bool,
 }
 
 /// [`check`], with the body buffered.

@@ -156,7 +156,12 @@ pub async fn roll_back(
         )));
     }
     let (id, message) = (service.id, "manually requested rollback");
-    let command = |version| Command::RollbackService { id, version, message: message.to_owned() };
+    let command = |version| Command::RollbackService {
+        id,
+        version,
+        message: message.to_owned(),
+        reason: None,
+    };
     change(control, id, version, command).await
 }
 

@@ -19,7 +19,10 @@ mod watched;
 
 use std::sync::Arc;
 
-use bramble_api_types::stack::{Base, ResolveImage, StackPlan, StackSources, StackSpec};
+use bramble_api_types::{
+    ErrorDetail,
+    stack::{Base, ResolveImage, StackPlan, StackSources, StackSpec},
+};
 use bramble_compose::{
     deploy::{Cluster, check, commit, existing, needed_builds, prepare, preview},
     stack::{Stack, Step, plan, removal},
@@ -108,14 +111,17 @@ async fn deploy_loaded(
     let deployer = Deployer::new(control, credentials).expecting(base);
     let mut builds = needed_builds(&deployer, &mut stack, false).await;
     let contexts = builds.iter().map(|it| {
-        build::Context::new(it, files).map_err(|reason| stack.refuse(&it.service, reason))
+        build::Context::new(it, files)
+            .map_err(|(reason, detail)| stack.refuse(&it.service, reason).with_detail(detail))
     });
     let contexts = contexts.collect::<Result<Vec<_>, _>>()?;
     if !is_dry_run && !builds.is_empty() {
         let (prepared, _) = prepare(&deployer, stack.clone(), files).await?;
         check(&deployer, &prepared, prunes, &builds).await?;
         for (context, build) in contexts.into_iter().zip(builds.drain(..)) {
-            context.build(control).await.map_err(|reason| stack.refuse(&build.service, reason))?;
+            context.build(control).await.map_err(|reason| {
+                stack.refuse(&build.service, reason).with_detail(ErrorDetail::key("build"))
+            })?;
         }
     }
     let (stack, images) = prepare(&deployer, stack, files).await?;

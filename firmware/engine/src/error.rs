@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use bramble_containers::{CallError, CreateError};
+use bramble_containers::{CallError, CreateError, StartFailure};
 use bramble_images::{ConfigError, ResolveError, RootfsError};
 
 use bramble_workload::{InvalidConfig, PrepareError};
@@ -59,6 +59,8 @@ pub enum EngineError {
     /// Its program could not be started.
     #[error("{reason}")]
     NotStarted {
+        /// The cause.
+        failure: StartFailure,
         /// A user-facing explanation.
         reason: String,
     },

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, io, time::Duration};
 
 use bramble_cluster::{ContainerId, chain};
 use bramble_containers::{
-    CallError, Layout, NetworkMode, Owner, Refusal, create_host_path, logs::LogSource, now,
-    signal_number,
+    CallError, Layout, NetworkMode, Owner, Refusal, StartFailure, create_host_path,
+    logs::LogSource, now, signal_number,
 };
 use bramble_threads::blocking;
 use bramble_workload::{EffectiveSpec, HostConfig, RestartPolicy, Workload, own_network};
@@ -27,9 +27,7 @@ const GRACE: Duration = Duration::from_secs(10);
 const KILLING: Duration = Duration::from_secs(10);
 /// SIGKILL.
 const KILL: i32 = 9;
-/// The exit codes for a failed start, following the shell convention.
-const NOT_FOUND: i32 = 127;
-const NOT_EXECUTABLE: i32 = 126;
+/// The default exit code for a failed start.
 const NOT_STARTED: i32 = 128;
 
 /// Whether a request changed anything.
@@ -141,10 +139,8 @@ impl Engine {
         self.runtime().create(workload).await?;
         self.keeper().start(run).await.map_err(|error| match error {
             CallError::Refused(Refusal::NotStarted { reason }) => {
-                // Keep only the command and the cause.
-                let reason =
-                    reason.find("exec: \"").map_or(&*reason, |at| &reason[at..]).to_owned();
-                EngineError::NotStarted { reason }
+                let (failure, reason) = StartFailure::decode(&reason);
+                EngineError::NotStarted { failure, reason: reason.to_owned() }
             }
             error => error.into(),
         })
@@ -412,11 +408,6 @@ async fn make_folders(layout: Layout, container: &Container) -> Result<(), Engin
 
 /// The exit code for a failed start.
 fn exit_code(error: &EngineError) -> i32 {
-    let EngineError::NotStarted { reason } = error else { return NOT_STARTED };
-    let says = |texts: &[&str]| texts.iter().any(|text| reason.contains(text));
-    match () {
-        () if says(&["not found in $PATH", "no such file or directory"]) => NOT_FOUND,
-        () if says(&["permission denied", "is a directory"]) => NOT_EXECUTABLE,
-        () => NOT_STARTED,
-    }
+    let EngineError::NotStarted { failure, .. } = error else { return NOT_STARTED };
+    failure.exit_code().unwrap_or(NOT_STARTED)
 }

@@ -18,8 +18,8 @@ use std::{
 };
 
 use bramble_cluster::{
-    Address, Command, DesiredState, NewTask, NodeId, Service, ServiceId, Slot, Task, TaskCause,
-    TaskId, TaskState, Timestamp, Version, VolumeUser,
+    Address, Command, DesiredState, NewTask, NodeId, Service, ServiceId, Slot, StatusReason, Task,
+    TaskCause, TaskId, TaskState, Timestamp, Version, VolumeUser,
 };
 
 use self::{
@@ -134,7 +134,7 @@ fn give<'a>(
     draft: &mut Draft<'a>,
 ) {
     let demand = Demand::new(view, service, &task.spec, task.slot, &search.task_counts);
-    let error = match search.place(view, &demand, task.id, task.cause) {
+    let (error, reason) = match search.place(view, &demand, task.id, task.cause) {
         Ok((index, addresses)) => {
             let (id, version, node) = (task.id, task.version, search.take(view, &demand, index));
             return draft.command(Command::AssignTask { id, version, node, addresses });
@@ -146,7 +146,8 @@ fn give<'a>(
     if is_news && (is_first || draft.is_due(task.updated_at + EXPLAIN_AGAIN_AFTER)) {
         let name = slot_name(view, &task.service_name, task.slot);
         draft.reason(Subject::Task(task.id), format!("{name}: {error}"));
-        draft.command(Command::ExplainTask { id: task.id, version: task.version, error });
+        let reason = view.state.storable_reason(reason);
+        draft.command(Command::ExplainTask { id: task.id, version: task.version, error, reason });
     }
 }
 
@@ -161,8 +162,8 @@ fn create<'a>(
     let spec = &service.spec.task;
     let id = TaskId::derive(service.id, request.slot.number(), view.state.version().0);
     let demand = Demand::new(view, service, spec, request.slot, &search.task_counts);
-    let (place, addresses, error) = match search.place(view, &demand, id, request.cause) {
-        Ok((index, addresses)) => (Some(index), addresses, String::new()),
+    let (place, addresses, (error, reason)) = match search.place(view, &demand, id, request.cause) {
+        Ok((index, addresses)) => (Some(index), addresses, (String::new(), None)),
         Err(wait) => (None, Vec::new(), explanation(wait, view.now, draft)),
     };
     if (place.is_none() && request.is_optional) || !draft.may_create(service.id) {
@@ -201,13 +202,20 @@ fn create<'a>(
         return;
     }
     draft.reason(Subject::Task(id), format!("{name}: {error}"));
+    let reason = view.state.storable_reason(reason);
     // The new task's version is not known yet, and no other command can refer to it.
-    draft.command(Command::ExplainTask { id, version: Version(0), error });
+    draft.command(Command::ExplainTask { id, version: Version(0), error, reason });
 }
 
 /// The reason to show for a task that has waited since an instant; empty if it is too early for one.
-fn explanation(wait: Wait, since: Timestamp, draft: &mut Draft<'_>) -> String {
-    match wait {
+fn explanation(
+    wait: Wait,
+    since: Timestamp,
+    draft: &mut Draft<'_>,
+) -> (String, Option<StatusReason>) {
+    let reason = matches!(wait, Wait::Address(_)).then_some(StatusReason::AddressInUse);
+    let text = match wait {
+        Wait::Address(ip) => format!("its fixed address {ip} is in use"),
         Wait::Blocked(reason) | Wait::Outage(reason) | Wait::Step(reason) => reason,
         Wait::Brief(reason) if draft.is_due(since + BRIEF_WAIT) => reason,
         Wait::Brief(_) => String::new(),
@@ -215,7 +223,8 @@ fn explanation(wait: Wait, since: Timestamp, draft: &mut Draft<'_>) -> String {
             draft.wake_at(instant);
             String::new()
         }
-    }
+    };
+    (text, reason)
 }
 
 impl<'a> Search<'a> {
@@ -271,7 +280,7 @@ impl<'a> Search<'a> {
             return Err(Wait::Blocked(self.explain_group(view, demand, &nodes)));
         }
         sidecars::await_stop(view.state, &self.sidecars, node)?;
-        Ok((index, view.addresses.for_task(spec, id).map_err(Wait::Blocked)?))
+        Ok((index, view.addresses.for_task(spec, id)?))
     }
 
     /// Why a task cannot run on the nodes that its sidecars or its network owner need.

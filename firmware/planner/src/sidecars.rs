@@ -118,7 +118,7 @@ fn owner_nodes(
     for sidecar in sidecars.iter().filter(|it| !it.is_suspended() && !it.spec.mode.is_global()) {
         match suitable_nodes(view, sidecar) {
             Ok(theirs) if !theirs.is_disjoint(&nodes) => nodes = &nodes & &theirs,
-            Ok(_) | Err(Wait::Blocked(_) | Wait::Outage(_) | Wait::Step(_)) => {}
+            Ok(_) | Err(Wait::Blocked(_) | Wait::Address(_) | Wait::Outage(_) | Wait::Step(_)) => {}
             Err(brief) => return Err(brief),
         }
     }

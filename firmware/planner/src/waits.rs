@@ -1,12 +1,11 @@
-//! What a task or a rolling update waits for.
-
-mod step;
+//! What a task waits for.
 
 use std::collections::BTreeMap;
 
-use bramble_cluster::{ClusterState, DesiredState, Task, TaskId, TaskState, Timestamp};
+use bramble_cluster::{
+    ClusterState, DesiredState, StatusReason, Task, TaskId, TaskState, Timestamp,
+};
 
-pub use self::step::Step;
 use crate::{heard::Heard, scheduler::Probe, view::View, volumes::location::Wait};
 
 /// Why a task that shows an error has not started.
@@ -51,12 +50,12 @@ pub fn of_tasks<'a>(
         let wait = if task.node.is_none() {
             let new = || Probe::new(View::new(state, &heard, &BTreeMap::new(), now));
             match probe.get_or_insert_with(new).wait(task) {
-                Some(Wait::Blocked(_)) => TaskWait::Unplaceable,
+                Some(Wait::Blocked(_) | Wait::Address(_)) => TaskWait::Unplaceable,
                 Some(Wait::Outage(_)) => TaskWait::Blocked,
                 _ => TaskWait::Starting,
             }
         } else if status.state < TaskState::Preparing
-            || Step::of(&status.error) == Some(Step::Pulling)
+            || status.reason() == Some(StatusReason::Pulling)
         {
             TaskWait::Starting
         } else {

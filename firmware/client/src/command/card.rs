@@ -201,15 +201,9 @@ impl Place {
 
 /// The configuration errors that a node would report.
 fn problems(settings: &Settings) -> Vec<String> {
-    let (config, mut problems) = Config::read_lenient(settings.text());
+    let (config, problems) = Config::read_with_lines(settings.text());
     // Lines move when others are added above them.
-    for problem in &mut problems {
-        if let Some((_, rest)) =
-            problem.strip_prefix("line ").and_then(|rest| rest.split_once(": "))
-        {
-            *problem = rest.to_owned();
-        }
-    }
+    let mut problems = Vec::from_iter(problems.into_iter().map(|(_, text)| text));
     if !config.cluster.names_one() {
         problems.push(NO_CLUSTER.to_owned());
     }

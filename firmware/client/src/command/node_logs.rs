@@ -5,10 +5,9 @@ use std::io::{self, Write};
 use anyhow::{Error, Result, anyhow};
 use bramble_api_types::diagnostics::LogLine;
 use clap::Args;
-use hyper::StatusCode;
 
 use super::{logs::LogSelection, printable::printable};
-use crate::api::{Client, Query, Refused, lines::Lines};
+use crate::api::{Client, Query, is_unknown_route, lines::Lines};
 
 const PATH: &str = "/bramble/node/logs";
 /// Far above the longest line that a node logs, even with every byte escaped.
@@ -78,11 +77,4 @@ impl NodeLogs {
         };
         anyhow!("{node} runs an older release without `bramble node logs`: update it first")
     }
-}
-
-/// Whether a node does not have the requested route, as opposed to the node named in the query.
-pub(super) fn is_unknown_route(error: &Error) -> bool {
-    error.downcast_ref::<Refused>().is_some_and(|refused| {
-        refused.status == StatusCode::NOT_FOUND && !refused.message.starts_with("node ")
-    })
 }

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use anyhow::Result;
 use bramble_api_types::{self as types, task::Task};
-use bramble_planner::waits::Step;
+use bramble_cluster::StatusReason;
 use clap::Args;
 use jiff::Timestamp;
 
@@ -148,7 +148,7 @@ fn table(mut tasks: Vec<Task>, names: &Names, format: &ListFormat, now: Timestam
 fn state_and_error(task: &Task, now: Timestamp) -> (String, &str) {
     let status = &task.status;
     let state = capitalized(&status.state);
-    if status.state == "preparing" && Step::of(&status.err) == Some(Step::Pulling) {
+    if status.state == "preparing" && status.reason() == Some(StatusReason::Pulling) {
         return (format!("{state} ({})", status.err), "");
     }
     let since = ago(&status.timestamp, now);

@@ -6,7 +6,7 @@ use super::Stamp;
 use crate::{
     Applied, Availability, ClusterState, DRAINED_LABEL, Kind, Node, NodeAdmission, NodeDescription,
     NodeId, NodeSpec, NodeState, NodeStatus, Outcome, Rejection, Role, Task, TaskState, Version,
-    limits, rejection::check_version, task::words, validate,
+    limits, rejection::check_version, validate,
 };
 
 impl ClusterState {
@@ -153,7 +153,7 @@ impl ClusterState {
                 (None, NodeState::Down) => task.spec.waits_for(&node, "it is down"),
                 (None, NodeState::Ready | NodeState::Unknown) => String::new(),
             };
-            self.change_task(task.id, stamp, |task| task.status.error = words(&error));
+            self.change_task(task.id, stamp, |task| task.status.set_error(&error));
         }
     }
 
@@ -217,7 +217,7 @@ impl ClusterState {
             self.change_task(task.id, stamp, |task| {
                 task.status.state = TaskState::Orphaned;
                 task.status.since = stamp.at;
-                task.status.error = words(&match task.spec.local_volume() {
+                task.status.set_error(&match task.spec.local_volume() {
                     Some(volume) => {
                         format!("its board {parted} the cluster, with its volume {volume}")
                     }

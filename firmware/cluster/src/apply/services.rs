@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, mem};
 use super::Stamp;
 use crate::{
     Applied, ClusterState, Endpoint, Outcome, PortConfig, PublishMode, Rejection, Service,
-    ServiceId, ServiceMode, ServiceSpec, UpdateState, UpdateStatus, Version,
+    ServiceId, ServiceMode, ServiceSpec, StatusReason, UpdateState, UpdateStatus, Version,
     ingress::PROXY_SERVICE, limits, validate,
 };
 
@@ -82,6 +82,7 @@ impl ClusterState {
         id: ServiceId,
         version: Version,
         message: &str,
+        reason: Option<StatusReason>,
         stamp: Stamp,
     ) -> Outcome {
         let mut service = self.services.to_change(id, version)?;
@@ -100,11 +101,12 @@ impl ClusterState {
             service.spec_version = stamp.version;
         } else if is_same_task {
             let mut status = roll_out(UpdateState::RollbackCompleted, message, stamp);
-            status.completed_at = Some(stamp.at);
+            (status.completed_at, status.reason) = (Some(stamp.at), reason);
             service.update_status = Some(status);
         } else {
             service.spec_version = stamp.version;
-            service.update_status = Some(roll_out(UpdateState::RollbackStarted, message, stamp));
+            let status = roll_out(UpdateState::RollbackStarted, message, stamp);
+            service.update_status = Some(UpdateStatus { reason, ..status });
         }
         self.stamp_service(service, stamp)
     }
@@ -196,6 +198,7 @@ pub(super) fn roll_out(state: UpdateState, message: &str, stamp: Stamp) -> Updat
         started_at: stamp.at,
         completed_at: None,
         message: limits::bounded(message).into(),
+        reason: None,
     }
 }
 

@@ -3,8 +3,9 @@
 use super::Stamp;
 use crate::{
     Address, Applied, ClusterState, DesiredState, Kind, NewTask, NodeId, NodeState, Origin,
-    Outcome, Rejection, ResourceLimits, ServiceId, ServiceMode, Slot, Task, TaskId, TaskReport,
-    TaskSpec, TaskState, TaskStatus, Version, limits, rejection::check_version, task::words,
+    Outcome, Rejection, ResourceLimits, ServiceId, ServiceMode, Slot, StatusReason, Task, TaskId,
+    TaskReport, TaskSpec, TaskState, TaskStatus, Version, limits, rejection::check_version,
+    task::words,
 };
 
 impl ClusterState {
@@ -101,14 +102,17 @@ impl ClusterState {
         id: TaskId,
         version: Version,
         error: &str,
+        reason: Option<StatusReason>,
         stamp: Stamp,
     ) -> Outcome {
         let task = self.waiting_task(id, version)?;
         let error = words(error);
-        if task.status.error == error {
+        if task.status.error == error && task.status.reason == reason {
             return Ok(Applied::Unchanged);
         }
-        self.change_task(id, stamp, |task| task.status.error = error);
+        self.change_task(id, stamp, |task| {
+            (task.status.error, task.status.reason) = (error, reason)
+        });
         Ok(Applied::Done)
     }
 
@@ -186,7 +190,7 @@ impl ClusterState {
         self.change_task(id, stamp, |task| {
             task.status.state = TaskState::Orphaned;
             task.status.since = stamp.at;
-            task.status.error = words(message);
+            task.status.set_error(message);
         });
         Ok(Applied::Done)
     }

@@ -91,6 +91,7 @@ fn service_command() -> impl Strategy<Value = Command> {
             id: service_id(id),
             version: Version(0),
             message: String::new(),
+            reason: None
         }),
         service().prop_map(|id| Command::RemoveService { id: service_id(id) }),
     ]
@@ -111,6 +112,7 @@ fn task_command() -> impl Strategy<Value = Command> {
             id: task_id(id),
             version: Version(version),
             error,
+            reason: None
         }),
         (task(), 0u8..3).prop_map(|(id, desired)| Command::SetDesiredState {
             id: task_id(id),

@@ -165,7 +165,7 @@ impl Replay<'_> {
 
     fn status(&self, state: UpdateState, message: &str) -> UpdateStatus {
         let message = limits::bounded(message).to_owned();
-        UpdateStatus { state, started_at: self.at, completed_at: None, message }
+        UpdateStatus { state, started_at: self.at, completed_at: None, message, reason: None }
     }
 
     /// Stores the service, unless another one publishes one of its ports.

@@ -43,7 +43,7 @@ fn set(state: &mut ClusterState, number: u128, routes: &str) -> Result<(), Strin
 
 fn roll_back(state: &mut ClusterState, number: u128) -> Result<(), String> {
     let (id, version, message) = (service_id(number), Version(0), String::new());
-    submit(state, Command::RollbackService { id, version, message })
+    submit(state, Command::RollbackService { id, version, message, reason: None })
 }
 
 fn deploy(state: &mut ClusterState, services: &[(u128, &str)]) -> Result<(), String> {

@@ -3,7 +3,10 @@
 
 use std::{collections::BTreeMap, fmt::Display, path::Path};
 
-use bramble_api_types::stack::{Layout, LayoutRequest, LocalPath, PathKind};
+use bramble_api_types::{
+    ErrorDetail,
+    stack::{Layout, LayoutRequest, LocalPath, PathKind},
+};
 use bramble_cluster::{CONTENT_LABEL, DIRECTORY_LABEL};
 
 use super::{
@@ -82,7 +85,8 @@ fn apply(
     files: &impl FileTree,
 ) -> Result<Vec<ContentImage>, ComposeError> {
     if let Some((service, reason)) = layout.refusal {
-        return Err(stack.refuse(&service, reason));
+        let detail = layout.refusal_detail.unwrap_or_else(|| ErrorDetail::decode_legacy(&reason));
+        return Err(stack.refuse(&service, reason).with_detail(detail));
     }
     let mut images = BTreeMap::new();
     for (directory, sources) in &layout.contents {
@@ -120,5 +124,7 @@ fn cannot_send(stack: &Stack, source: &str, reason: impl Display) -> ComposeErro
     });
     let name = service.map_or("", |service| &service.name);
     let path = stack.relative_paths.get(source).map_or(source, String::as_str);
-    stack.refuse(name, format!("cannot send {path}: {reason}"))
+    stack
+        .refuse(name, format!("cannot send {path}: {reason}"))
+        .with_detail(ErrorDetail::key("volumes"))
 }

@@ -4,7 +4,7 @@ use std::{error::Error, io, sync::Arc};
 
 use bramble_api_types::exec::Create;
 use bramble_cluster::{ContainerId, chain};
-use bramble_containers::{CallError, ExecIo, ExecRequest, Refusal};
+use bramble_containers::{CallError, ExecIo, ExecRequest, Refusal, StartFailure};
 use bramble_engine::{Engine, Event};
 
 use super::subject::Subject;
@@ -13,8 +13,7 @@ use crate::{
     exec::record::{Exec, Progress},
 };
 
-/// The exit codes of a process that failed to start, as in a shell.
-const NOT_FOUND: i32 = 127;
+/// The default exit code of a process that failed to start, as in a shell.
 const NOT_EXECUTABLE: i32 = 126;
 
 /// Creates an exec in a running container.
@@ -66,12 +65,8 @@ pub async fn launch<T>(
     let started = match control.containers.exec(run, request, io).await {
         Ok(started) => started,
         Err(CallError::Refused(Refusal::NotStarted { reason })) => {
-            let is_missing =
-                ["not found in $PATH", "no such file"].iter().any(|it| reason.contains(it));
-            let code = if is_missing { NOT_FOUND } else { NOT_EXECUTABLE };
-            exec.advance(Progress::Ended { code });
-            // Clients match on Docker's message, so our prefix is removed.
-            let cause = reason.find("exec: \"").map_or(reason.as_str(), |at| &reason[at..]);
+            let (failure, cause) = StartFailure::decode(&reason);
+            exec.advance(Progress::Ended { code: failure.exit_code().unwrap_or(NOT_EXECUTABLE) });
             return Err(format!(
                 "OCI runtime exec failed: exec failed: unable to start container process: {cause}: \
                  unknown"

@@ -62,6 +62,10 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
             name: name.to_owned(),
             is_protected: policy.is_some(),
             fails_over: cost == Cost::Nothing && obstacle.is_none() && own().next().is_some(),
+            backup_time: match &cost {
+                Cost::SinceBackup(time) => Some(format!("{:.19}Z", time.0)),
+                _ => None,
+            },
             loss: match cost {
                 Cost::Nothing => "nothing",
                 Cost::SinceBackup(_) => "since_backup",

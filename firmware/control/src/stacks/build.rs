@@ -2,6 +2,7 @@
 
 use std::{io, path::Path, sync::Arc};
 
+use bramble_api_types::ErrorDetail;
 use bramble_build::{BuildRequest, Output, RunNetwork};
 use bramble_cluster::chain;
 use bramble_compose::{Files, stack::ImageBuild};
@@ -19,12 +20,17 @@ pub(super) struct Context {
 }
 
 impl Context {
-    pub(super) fn new(build: &ImageBuild, files: &Directory) -> Result<Self, String> {
+    pub(super) fn new(
+        build: &ImageBuild,
+        files: &Directory,
+    ) -> Result<Self, (String, ErrorDetail)> {
+        let key = || ErrorDetail::key("build");
         let names: Result<_, _> = build.tags.iter().map(|tag| tag.parse()).collect();
         let mut request = BuildRequest {
             dockerfile: build.dockerfile.clone(),
-            names: names
-                .map_err(|error: bramble_cluster::ParseImageNameError| error.to_string())?,
+            names: names.map_err(|error: bramble_cluster::ParseImageNameError| {
+                (error.to_string(), key())
+            })?,
             arguments: build.args.clone().into_iter().map(|(name, it)| (name, Some(it))).collect(),
             target: build.target.clone(),
             labels: build.labels.clone(),
@@ -45,8 +51,14 @@ impl Context {
             return Ok(Self { request, archive: Vec::new() });
         }
         let archive = archive(build, files, &mut request.dockerfile);
-        let archive =
-            archive.map_err(|error| format!("cannot build {}: {error}", build.dockerfile))?;
+        let archive = archive.map_err(|error| {
+            let path = Path::new(&build.context).join(&build.dockerfile);
+            let detail = match error.kind() {
+                io::ErrorKind::NotFound => ErrorDetail::MissingFile(path.display().to_string()),
+                _ => key(),
+            };
+            (format!("cannot build {}: {error}", build.dockerfile), detail)
+        })?;
         Ok(Self { request, archive })
     }
 

@@ -11,6 +11,7 @@ mod order;
 pub(super) mod paths;
 
 use bramble_api_types::{
+    ErrorDetail,
     container::write_image,
     mount::Mount,
     service::STACK_LABEL,
@@ -21,7 +22,7 @@ use bramble_images::Credentials;
 use bramble_planner::volumes::options::unapplied;
 use futures_util::future::join_all;
 
-use self::facts::{Facts, Refusal};
+use self::facts::{DetailedRefusal, Facts};
 use super::digests;
 use crate::{
     Control,
@@ -42,13 +43,18 @@ pub async fn plan(
 ) -> Layout {
     let layout = async {
         // An image declares volumes, so its digest is chosen first.
-        let pinned = digests::pin(control, &stack, &mut request, credentials.as_ref()).await?;
+        let pinned = digests::pin(control, &stack, &mut request, credentials.as_ref()).await;
+        let pinned = pinned.map_err(|it| DetailedRefusal(it, ErrorDetail::key("image")))?;
         let facts = gather(control, stack, request, credentials).await?;
         let mut layout = decide(&facts, pinned)?;
         layout.warnings.extend(Box::pin(predict_skipped(control, &facts, &layout)).await);
         Ok(layout)
     };
-    layout.await.unwrap_or_else(|it| Layout { refusal: Some(it), ..Layout::default() })
+    layout.await.unwrap_or_else(|DetailedRefusal(refusal, detail)| Layout {
+        refusal: Some(refusal),
+        refusal_detail: Some(detail),
+        ..Layout::default()
+    })
 }
 
 /// Warnings about files that nodes did not deliver or remove. Runs on the leader.
@@ -113,7 +119,7 @@ async fn gather(
     stack: String,
     request: LayoutRequest,
     credentials: Option<Credentials>,
-) -> Result<Facts, Refusal> {
+) -> Result<Facts, DetailedRefusal> {
     let services = parse(&request)?;
     let paths = request.paths.into_iter().map(|(source, it)| (absolute(&source), (source, it)));
     let (state, paths) = (control.cluster.state(), paths.collect());
@@ -143,7 +149,7 @@ async fn gather(
     Ok(facts)
 }
 
-fn parse(request: &LayoutRequest) -> Result<Vec<ServiceSpec>, Refusal> {
+fn parse(request: &LayoutRequest) -> Result<Vec<ServiceSpec>, DetailedRefusal> {
     let mut services = Vec::new();
     for mut service in request.services.iter().cloned() {
         for mount in &mut service.task_template.container_spec.mounts {
@@ -152,7 +158,9 @@ fn parse(request: &LayoutRequest) -> Result<Vec<ServiceSpec>, Refusal> {
             }
         }
         let name = service.name.clone();
-        services.push(service.into_cluster(None).map_err(|error| (name, error.to_string()))?);
+        services.push(service.into_cluster(None).map_err(|error| {
+            DetailedRefusal((name, error.to_string()), ErrorDetail::of_field(&error.field))
+        })?);
     }
     Ok(services)
 }
@@ -162,7 +170,7 @@ fn absolute(source: &str) -> String {
     format!("/{}", source.trim_start_matches('/'))
 }
 
-fn decide(facts: &Facts, mut layout: Layout) -> Result<Layout, Refusal> {
+fn decide(facts: &Facts, mut layout: Layout) -> Result<Layout, DetailedRefusal> {
     let mut services = facts.services.clone();
     directories::assign(facts, &mut services, &mut layout)?;
     let Facts { state, survey, .. } = facts;
@@ -177,9 +185,14 @@ fn decide(facts: &Facts, mut layout: Layout) -> Result<Layout, Refusal> {
         data::check_binds(state, spec, previous)
             .and_then(|()| data::check_external(state, survey, spec))
             .and_then(|()| data::check_options(state, survey, spec, previous))
-            .and_then(|()| spec.tls_hosts().map(drop).map_err(|error| error.to_string()))
             .and_then(|()| unapplied(state, spec).map_or(Ok(()), Err))
             .map_err(|reason| (spec.name.clone(), reason))?;
+        spec.tls_hosts().map_err(|error| {
+            DetailedRefusal(
+                (spec.name.clone(), error.to_string()),
+                ErrorDetail::key("deploy.labels"),
+            )
+        })?;
         warnings.extend(data::copy_warning(state, spec));
         warnings.extend(bramble_api_types::service_label_warnings(spec));
         layout.warnings.extend(warnings.iter().map(|it| format!("{}: {it}", spec.name)));

@@ -1,31 +1,14 @@
 //! Finds the file and line that an error of a deployment concerns, for editors.
-//!
-//! The leader's refusals arrive as text, also from earlier releases, so their object is parsed.
 
 use std::path::Path;
 
-use bramble_api_types::stack::ErrorLocation;
+use bramble_api_types::{ErrorDetail, stack::ErrorLocation};
+use bramble_cluster::{Kind, Rejection};
 use bramble_compose::{Files, stack::Stack};
+use hyper::StatusCode;
 
-use super::sources::{Directory, MISSING};
+use super::sources::Directory;
 use crate::ControlError;
-
-/// Words in a refusal of a service, and the key that they point to. The first match counts.
-const KEYS: [(&str, &str); 13] = [
-    ("no such image", "image"),
-    ("label", "deploy.labels"),
-    ("bramble.", "deploy.labels"),
-    ("volume", "volumes"),
-    (" was not found", "volumes"),
-    (" port ", "ports"),
-    ("network", "networks"),
-    ("secret", "secrets"),
-    ("config ", "configs"),
-    ("capabilit", "cap_add"),
-    ("sysctl", "sysctls"),
-    ("memory", "deploy.resources"),
-    ("build", "build"),
-];
 
 /// Adds or refines the location of an error. Its status and message stay the same.
 pub(super) fn locate(
@@ -36,19 +19,21 @@ pub(super) fn locate(
     let (status, message) = (error.status(), error.to_string());
     let found = match &error {
         ControlError::Located { location, .. } => Some(ErrorLocation::clone(location)),
-        _ => stack.and_then(|stack| of_refusal(&message, stack)),
+        ControlError::Refused { .. } => decode_legacy(&message),
+        _ => None,
     };
     let Some(mut location) = found else { return error };
     if let Some(stack) = stack {
         narrow(&mut location, stack);
     }
-    if location.line == 0 {
-        location.line = line_in_reason(&location.reason).unwrap_or(0);
+    if let ErrorDetail::Line(line) = location.detail {
+        location.line = line;
     }
     if !location.file.is_empty() {
         location.file = files.relative(Path::new(&location.file));
     }
-    if let Some(missing) = missing_file(&location.reason, files) {
+    if let ErrorDetail::MissingFile(path) = std::mem::take(&mut location.detail) {
+        let missing = files.relative(Path::new(&path));
         if location.line == 0 {
             files.main().clone_into(&mut location.file);
         }
@@ -59,39 +44,65 @@ pub(super) fn locate(
     ControlError::Located { status, message, location: Box::new(location) }
 }
 
-/// Parses `service shop_web: reason`.
-fn of_refusal(message: &str, stack: &Stack) -> Option<ErrorLocation> {
+/// Names the object in an error.
+pub(super) fn about(kind: Kind, name: &str, error: &ControlError) -> ControlError {
+    let detail = match error {
+        ControlError::NoSuchImage { .. } => ErrorDetail::key("image"),
+        ControlError::NotFound { kind, .. } => ErrorDetail::Key(format!("{kind}s")),
+        ControlError::Field(invalid) => ErrorDetail::of_field(&invalid.field),
+        _ => ErrorDetail::Whole,
+    };
+    located(kind, name, error, detail)
+}
+
+/// Names the object in a rejection.
+pub(super) fn rejected(kind: Kind, name: &str, rejection: Rejection) -> ControlError {
+    let detail = match &rejection {
+        Rejection::PortTaken { .. } => ErrorDetail::key("ports"),
+        Rejection::AddressTaken { .. } => ErrorDetail::key("networks"),
+        Rejection::NotFound { kind, .. } => ErrorDetail::Key(format!("{kind}s")),
+        Rejection::Invalid { field, .. } => ErrorDetail::of_field(field),
+        _ => ErrorDetail::Whole,
+    };
+    located(kind, name, &rejection.into(), detail)
+}
+
+/// Status 404 is reserved for a leader that lacks the route.
+fn located(kind: Kind, name: &str, error: &ControlError, detail: ErrorDetail) -> ControlError {
+    let status = Some(error.status()).filter(|status| *status != StatusCode::NOT_FOUND);
+    let (key, reason) = (format!("{kind}s.{name}"), error.to_string());
+    ControlError::Located {
+        status: status.unwrap_or(StatusCode::BAD_REQUEST),
+        message: format!("{kind} {name}: {error}"),
+        location: Box::new(ErrorLocation { key, reason, detail, ..ErrorLocation::default() }),
+    }
+}
+
+/// Parses `service shop_web: reason` from a leader whose release sends no location.
+fn decode_legacy(message: &str) -> Option<ErrorLocation> {
     let (object, reason) = message.split_once(": ")?;
     let (kind, name) = object.split_once(' ')?;
-    let key = name.strip_prefix(&format!("{}_", stack.name)).unwrap_or(name);
     ["service", "network", "secret", "config"].contains(&kind).then(|| ErrorLocation {
-        key: format!("{kind}s.{key}"),
+        key: format!("{kind}s.{name}"),
         reason: reason.to_owned(),
+        detail: ErrorDetail::decode_legacy(reason),
         ..ErrorLocation::default()
     })
 }
 
-/// Moves from an object to the setting that the reason mentions, if the file has it.
+/// Moves from an object to the setting concerned, if the file has it.
 fn narrow(location: &mut ErrorLocation, stack: &Stack) {
-    let reason = format!(" {}", location.reason.to_lowercase());
-    let setting = KEYS.iter().find(|(word, _)| reason.contains(word)).map_or("", |(_, key)| *key);
+    // The leader knows no files, and uses the objects' full names.
+    if location.file.is_empty() {
+        location.key = location.key.replacen(&format!(".{}_", stack.name), ".", 1);
+    }
+    let setting = match &location.detail {
+        ErrorDetail::Key(key) => key.as_str(),
+        ErrorDetail::Whole | ErrorDetail::Line(_) | ErrorDetail::MissingFile(_) => "",
+    };
     if let Some((file, line)) = stack.line_of(&format!("{}.{setting}", location.key)) {
         (location.file, location.line) = (file, line);
     }
-}
-
-/// Errors about variables and encodings name their line in the text.
-fn line_in_reason(reason: &str) -> Option<usize> {
-    let rest = reason.trim_start_matches("failed to read the file: ").strip_prefix("line ")?;
-    rest.split([':', ' ']).next()?.parse().ok()
-}
-
-fn missing_file(reason: &str, files: &Directory) -> Option<String> {
-    if reason.ends_with(MISSING) {
-        return files.last_missing();
-    }
-    let (path, _) = reason.split_once(" was not found: provide it")?;
-    Some(files.relative(Path::new(path)))
 }
 
 /// The first line at or after a location that mentions a path.

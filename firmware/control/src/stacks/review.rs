@@ -3,36 +3,41 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use bramble_cluster::{
-    ClusterState, ContainerNetwork, DIRECTORY_LABEL, Feature, STACK_LABEL, SUBPATH_LABEL,
+    ClusterState, ContainerNetwork, DIRECTORY_LABEL, Feature, Kind, STACK_LABEL, SUBPATH_LABEL,
     ServiceMode, ServiceSpec, StackDeployment,
 };
 use bramble_planner::{backup::label_warnings, separations, unplaceable, volumes::handover};
 
-use crate::services::data::{has_same_target, mounts, source_of};
+use super::location::about;
+use crate::{
+    ControlError,
+    services::data::{has_same_target, mounts, source_of},
+};
 
 /// Fails if a service could never start in the resulting state, and otherwise returns warnings.
 pub(super) fn review(
     before: &ClusterState,
     after: &ClusterState,
     deployment: &StackDeployment,
-) -> Result<Vec<String>, String> {
-    handover::check_orphans(before, deployment)?;
+) -> Result<Vec<String>, ControlError> {
+    handover::check_orphans(before, deployment).map_err(ControlError::BadRequest)?;
     let stack = deployment.name.as_str();
     let (mut warnings, mut holders) = (Vec::new(), BTreeMap::new());
     for service in after.services_of(stack) {
         let (spec, name) = (&service.spec, &service.spec.name);
         for ip in &spec.task.fixed_addresses {
             if let Some(other) = holders.insert(ip, name) {
-                return Err(format!("services {other} and {name} have the same address {ip}"));
+                let message = format!("services {other} and {name} have the same address {ip}");
+                return Err(ControlError::BadRequest(message));
             }
         }
         if let Some(old) =
             before.service_by_name(name).filter(|_| !before.stacks().contains_key(stack))
         {
-            check_subpaths(&old.spec, spec)?;
+            check_subpaths(&old.spec, spec).map_err(ControlError::BadRequest)?;
         }
-        let sidecar =
-            check_sidecar(after, spec).map_err(|reason| format!("service {name}: {reason}"))?;
+        let sidecar = check_sidecar(after, spec)
+            .map_err(|reason| about(Kind::Service, name, &ControlError::BadRequest(reason)))?;
         // While a node is outdated, the stack is not stored and the order is not overridden.
         let order = handover::order_warning(
             if before.supports(Feature::Stacks) { after } else { before },

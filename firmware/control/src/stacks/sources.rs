@@ -5,7 +5,6 @@ use std::{
     io,
     ops::Bound,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
 use crate::ControlError;
@@ -27,7 +26,7 @@ const ROOT: &str = "/stacks";
 const PATH_BYTES: usize = 512;
 /// How many unused files a warning names.
 const UNUSED_SHOWN: usize = 5;
-pub(super) const MISSING: &str = "the file is missing from `Files`";
+const MISSING: &str = "the file is missing from `Files`";
 
 /// The files of a request. Directories are implied, except for empty ones.
 #[derive(Default)]
@@ -41,7 +40,6 @@ pub(super) struct Directory {
     inherited: BTreeMap<PathBuf, SourceEntry>,
     /// Incomplete directories. Their files can be read, but are not delivered to services.
     hidden: Vec<PathBuf>,
-    last_missing: Mutex<Option<PathBuf>>,
 }
 
 impl Directory {
@@ -130,12 +128,6 @@ impl Directory {
         self.hidden.push(path);
     }
 
-    /// The relative path of the last file that could not be read.
-    pub(super) fn last_missing(&self) -> Option<String> {
-        let path = self.last_missing.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
-        Some(self.relative(&path))
-    }
-
     /// A file or an empty directory.
     pub(super) fn stored(&self, path: &Path) -> Option<&FileEntry> {
         self.entries.get(&normalize(path))
@@ -211,11 +203,7 @@ impl Files for Directory {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         match self.stored(path).map(|entry| &entry.data) {
             Some(FileData::InMemory(content)) => Ok(content.clone()),
-            _ => {
-                *self.last_missing.lock().unwrap_or_else(PoisonError::into_inner) =
-                    Some(path.to_owned());
-                Err(io::Error::new(io::ErrorKind::NotFound, MISSING))
-            }
+            _ => Err(io::Error::new(io::ErrorKind::NotFound, MISSING)),
         }
     }
 }

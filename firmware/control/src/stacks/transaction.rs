@@ -17,7 +17,11 @@ use bramble_planner::{health::is_failed_job, revision::closing_command};
 use futures_util::future::join_all;
 use hyper::StatusCode;
 
-use super::{data_plan, review, watched};
+use super::{
+    data_plan,
+    location::{about, rejected},
+    review, watched,
+};
 use crate::{
     Control, ControlError,
     images::resolve,
@@ -177,8 +181,7 @@ impl<'a> Transaction<'a> {
         }
         let name = &self.deployment.name;
         let (before, after) = (&self.state, self.outcome()?);
-        let warnings =
-            review::review(before, &after, &self.deployment).map_err(ControlError::BadRequest)?;
+        let warnings = review::review(before, &after, &self.deployment)?;
         self.accepted.warnings.extend(warnings);
         let record = |state: &ClusterState| {
             let stack = state.stacks().get(name)?;
@@ -262,7 +265,7 @@ impl<'a> Transaction<'a> {
     fn outcome(&self) -> Result<ClusterState, ControlError> {
         self.state.after_deployment(&self.deployment).map_err(|refusal| {
             let (kind, name, rejection) = *refusal;
-            about(kind, &name, &rejection.into())
+            rejected(kind, &name, rejection)
         })
     }
 
@@ -416,15 +419,6 @@ pub(super) fn require_base(
         }
     };
     Err(ControlError::Refused { status: StatusCode::PRECONDITION_FAILED, message })
-}
-
-/// Names the object in an error. Status 404 is reserved for a leader that lacks the route.
-fn about(kind: Kind, name: &str, error: &ControlError) -> ControlError {
-    let status = Some(error.status()).filter(|status| *status != StatusCode::NOT_FOUND);
-    ControlError::Refused {
-        status: status.unwrap_or(StatusCode::BAD_REQUEST),
-        message: format!("{kind} {name}: {error}"),
-    }
 }
 
 fn random_id() -> Result<u128, ControlError> {

@@ -14,7 +14,7 @@ import { isCurrent, nodes, now, problems, service, services, tasks } from './liv
  * @typedef {{Schedule: string, TimeZone: ?string, Target: ?string, Keep: ?number}} BackupSettings
  * @typedef {{Name: string, Node: string, State: string, Reason: string}} DataStatus
  * @typedef {{Name: string, IsProtected: boolean, Loss: string, Message: string, FailsOver: boolean, Obstacle: string,
- *   IsRunning: boolean, Volumes: DataStatus[]}} ApplicationStatus
+ *   IsRunning: boolean, Volumes: DataStatus[], BackupTime?: string}} ApplicationStatus
  * @typedef {{Default: ?BackupSettings, Applications: ApplicationStatus[]}} Protection
  * @typedef {Status & {kind: string, text: string}} Loss `kind` is the API's `Loss`, `checking` or `unknown`.
  */
@@ -26,7 +26,6 @@ const PAUSE = { min: 5000, max: 60_000 };
 const MAX_AGE = { shown: 60_000, hidden: 600_000 };
 /** A node reports a new volume within this time after its task starts. */
 const REPORT_DELAY = 4000;
-const BACKUP_TIME = /(?<= since )\d{4}-\d\d-\d\dT[\d:]{8}Z/;
 
 /** @type {Loss} */
 const CHECKING = { kind: 'checking', tone: 'neutral', label: 'Checking data…', text: 'Checking copies and backups…' };
@@ -126,8 +125,7 @@ function ageOf(time) {
 }
 
 /** @type {(application: ApplicationStatus) => Loss} */
-export function describeLoss({ Loss: kind, Message, Volumes }) {
-  const time = Message.match(BACKUP_TIME)?.[0];
+export function describeLoss({ Loss: kind, BackupTime: time, Message, Volumes }) {
   const text = sentence(time ? Message.replace(time, dateTime(time)) : Message);
   if (kind === 'everything') return { kind, text, tone: 'warning', label: 'Would lose everything' };
   if (kind === 'nothing') return { kind, text, tone: Volumes.length ? 'good' : 'neutral', label: 'Would lose nothing' };

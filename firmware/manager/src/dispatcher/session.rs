@@ -374,7 +374,11 @@ impl Session {
         self.send(LeaderMessage::Managers(managers)).await
     }
 
-    async fn report(&mut self, sequence: u64, reports: Vec<TaskReport>) -> Result<(), Over> {
+    async fn report(&mut self, sequence: u64, mut reports: Vec<TaskReport>) -> Result<(), Over> {
+        // Nodes always send reasons, because an earlier leader skips unknown fields.
+        for TaskReport { status, .. } in &mut reports {
+            status.reason = self.context.consensus.state().storable_reason(status.reason);
+        }
         let command = Command::ReportTasks { node: self.node, reports };
         let taken = Some((self.taken_sender.clone(), Taken::Reports(sequence)));
         self.change(Batch { commands: vec![command], taken }).await

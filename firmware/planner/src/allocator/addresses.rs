@@ -11,6 +11,8 @@ use bramble_cluster::{
     TaskId, TaskSpec, limits,
 };
 
+use crate::volumes::location::Wait;
+
 /// The number of addresses probed before a network counts as full. It exceeds the size of any IPv4
 /// network here.
 const LOOKS: u64 = 1 << 20;
@@ -59,11 +61,6 @@ pub(crate) struct Addresses<'a> {
     gated: OnceCell<BTreeSet<Address>>,
 }
 
-/// The error of a task that waits only for its fixed address.
-pub(crate) fn fixed_address_in_use(ip: IpAddr) -> String {
-    format!("its fixed address {ip} is in use")
-}
-
 impl<'a> Addresses<'a> {
     pub(crate) fn new(state: &'a ClusterState) -> Self {
         Self {
@@ -78,7 +75,7 @@ impl<'a> Addresses<'a> {
 
     /// Allocates a task's addresses: one per family on each of its networks and the ingress
     /// network. Fails with a reason if one is exhausted.
-    pub(crate) fn for_task(&mut self, spec: &TaskSpec, id: TaskId) -> Result<Vec<Address>, String> {
+    pub(crate) fn for_task(&mut self, spec: &TaskSpec, id: TaskId) -> Result<Vec<Address>, Wait> {
         // There is no ingress network while a live node lacks network support. Tasks then use the
         // host's.
         let Some(ingress) = self.ingress else { return Ok(Vec::new()) };
@@ -96,12 +93,13 @@ impl<'a> Addresses<'a> {
                     Some(ip) => self.take_fixed(Address { network: network.id, ip: *ip })?,
                     None => self
                         .choose(network, *subnet, Seed::Container(id.bits()))
-                        .ok_or_else(|| full(network))?,
+                        .ok_or_else(|| Wait::Blocked(full(network)))?,
                 });
                 Ok(())
             });
-            if let Some(reason) =
-                chosen.err().or_else(|| network.subnets.is_empty().then(|| full(network)))
+            if let Some(reason) = chosen
+                .err()
+                .or_else(|| network.subnets.is_empty().then(|| Wait::Blocked(full(network))))
             {
                 given.iter().for_each(|address| {
                     self.taken.remove(address);
@@ -112,9 +110,9 @@ impl<'a> Addresses<'a> {
         Ok(given)
     }
 
-    fn take_fixed(&mut self, address: Address) -> Result<Address, String> {
+    fn take_fixed(&mut self, address: Address) -> Result<Address, Wait> {
         let is_free = !self.state.is_taken(&address) && self.taken.insert(address);
-        is_free.then_some(address).ok_or_else(|| fixed_address_in_use(address.ip))
+        is_free.then_some(address).ok_or(Wait::Address(address.ip))
     }
 
     /// Allocates a free address. The search starts at an offset derived from `seed`, which avoids

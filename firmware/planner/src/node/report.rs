@@ -1,6 +1,8 @@
 //! Reports task states that the cluster has not recorded yet.
 
-use bramble_cluster::{AssignedTask, DesiredState, TaskReport, TaskState, TaskStatus, Timestamp};
+use bramble_cluster::{
+    AssignedTask, DesiredState, StatusReason, TaskReport, TaskState, TaskStatus, Timestamp,
+};
 
 use super::{Health, ObservedTask, Phase, Planning, REPORT_AGAIN_AFTER, StopReason};
 use crate::why::words::because;
@@ -76,9 +78,10 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
             TaskStatus { pid: Some(*pid), ..running }
         }
         Phase::Ended { exit_code, is_out_of_memory, at, stopped_for } => {
+            let is_unhealthy = *stopped_for == Some(StopReason::Unhealthy);
             let is_ordered = order.desired != DesiredState::Running;
             let (state, message, error) = match &task.health {
-                Health::Unhealthy { output } if *stopped_for == Some(StopReason::Unhealthy) => {
+                Health::Unhealthy { output } if is_unhealthy => {
                     let error = format!("unhealthy container: {}", output.trim());
                     (TaskState::Failed, "failed", error)
                 }
@@ -88,6 +91,7 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
                 error: error.into(),
                 exit_code: Some(*exit_code),
                 is_out_of_memory: *is_out_of_memory,
+                reason: is_unhealthy.then_some(StatusReason::Unhealthy),
                 ..plain(state, *at, message)
             }
         }
@@ -117,15 +121,14 @@ fn ending(
             let error = format!("task: out of memory, exit code {exit_code}");
             (TaskState::Failed, "failed", error)
         }
-        None => (TaskState::Failed, "failed", plain_exit(exit_code)),
+        None => (TaskState::Failed, "failed", format!("task: non-zero exit ({exit_code})")),
     }
 }
 
 /// Whether a task's error only repeats its exit code.
 pub fn is_plain_exit(status: &TaskStatus) -> bool {
-    status.exit_code.is_some_and(|code| status.error == plain_exit(code))
-}
-
-fn plain_exit(code: i32) -> String {
-    format!("task: non-zero exit ({code})")
+    status.state == TaskState::Failed
+        && status.exit_code.is_some()
+        && !status.is_out_of_memory
+        && status.reason().is_none()
 }

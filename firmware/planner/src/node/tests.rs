@@ -235,6 +235,7 @@ fn exits_map_to_task_states() {
     let failed = report(ended(3, None), running);
     assert_eq!((failed.state, failed.exit_code), (TaskState::Failed, Some(3)));
     assert_eq!(failed.error, "task: non-zero exit (3)");
+    assert!(crate::node::is_plain_exit(&failed));
     assert_eq!(report(ended(143, None), DesiredState::Shutdown).state, TaskState::Shutdown);
     assert_eq!(report(ended(0, Some(StopReason::Ordered)), running).state, TaskState::Shutdown);
     let cut = report(ended(0, Some(StopReason::CutOff)), running);
@@ -247,6 +248,7 @@ fn exits_map_to_task_states() {
         Phase::Ended { exit_code: 137, is_out_of_memory: true, at: NOW, stopped_for: None };
     let memory = report(memory, running);
     assert!(memory.is_out_of_memory && memory.error.contains("out of memory"), "{memory:?}");
+    assert!(!crate::node::is_plain_exit(&memory));
     assert_eq!(report(Phase::Nothing, DesiredState::Shutdown).state, TaskState::Shutdown);
 }
 

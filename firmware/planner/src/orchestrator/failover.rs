@@ -3,11 +3,12 @@
 //! A node that is down may only be disconnected. Its task therefore keeps its claim until the
 //! replacement runs, and the replacement is cancelled if the node returns first.
 
-use bramble_cluster::{NodeState, OnPartition, Service, Task, TaskCause, TaskState, Timestamp};
+use bramble_cluster::{
+    NodeState, OnPartition, Service, StatusReason, Task, TaskCause, TaskState, Timestamp,
+};
 
 use super::{restart, update};
 use crate::{
-    allocator::addresses::fixed_address_in_use,
     draft::Draft,
     plan::Subject,
     timing::RETURN_GRACE,
@@ -27,9 +28,9 @@ pub(super) fn can_resume(
         || (task.spec.writes_data() && data_name(view.state, task).is_some());
     // Placing a replacement binds the slot to the volumes of its node.
     let takes_data = |other: &&Task| has_local_data && other.node.is_some();
-    // The scheduler checks addresses last, so this error means that it has found a node.
     let needs_address = |other: &&Task| {
-        task.spec.fixed_addresses.iter().any(|ip| other.status.error == fixed_address_in_use(*ip))
+        other.status.reason() == Some(StatusReason::AddressInUse)
+            && task.spec.fixed_addresses.iter().any(|ip| other.spec.fixed_addresses.contains(ip))
     };
     task.status.state >= TaskState::Starting
         && view.board_of(task).is_some_and(|board| !board.node.has_left)

@@ -9,8 +9,8 @@
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    Command, FailureAction, NodeId, Restarts, Service, Task, TaskCause, TaskSpec, TaskState,
-    UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, limits,
+    Command, FailureAction, NodeId, Restarts, Service, StatusReason, Task, TaskCause, TaskSpec,
+    TaskState, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, limits,
 };
 
 use crate::{
@@ -22,7 +22,6 @@ use crate::{
     timing::GOOD_RUN,
     view::{Group, View},
     volumes::handover::must_stop_first,
-    waits::Step,
 };
 
 /// The status message of a resumed rollout.
@@ -73,7 +72,8 @@ pub(super) fn advance<'a>(
         // During the trial of a stack update, the operation decides.
         && !service.is_gated
     {
-        stop(view, service, status, config, &failure, draft);
+        let reason = view.state.storable_reason(pull_failure.map(|_| StatusReason::PullFailed));
+        stop(view, service, status, config, (&failure, reason), draft);
         return BTreeSet::new();
     }
     if progress.dirty.is_empty() && progress.busy == 0 && progress.unsettled == 0 {
@@ -96,9 +96,12 @@ pub(super) fn advance<'a>(
     };
     let free = usize::try_from(lanes.saturating_sub(progress.busy)).unwrap_or(usize::MAX);
     let is_pulling = replace(view, (service, config), progress, free, &mut gate, draft);
-    let pulling = is_pulling.then(|| Step::Pulling.encode(&service.spec.task.container.image.name));
-    let wait = is_held.then(|| Step::Held.encode("")).or(pull_failure).or(pulling);
-    tell_wait(service, status, wait, draft);
+    let image = &service.spec.task.container.image.name;
+    let pulling = is_pulling.then(|| (StatusReason::Pulling, format!("pulling {image}")));
+    let held = is_held.then(|| (StatusReason::Held, "updates are on hold".to_owned()));
+    let failed = pull_failure.map(|text| (StatusReason::PullFailed, text));
+    let wait = held.or(failed).or(pulling);
+    tell_wait(view, service, status, wait, draft);
     gate.nodes
 }
 
@@ -167,12 +170,14 @@ fn is_held(view: &View<'_>, status: &UpdateStatus) -> bool {
 
 /// Updates the status message when a rollout starts or stops waiting.
 fn tell_wait(
+    view: &View<'_>,
     service: &Service,
     status: &UpdateStatus,
-    wait: Option<String>,
+    wait: Option<(StatusReason, String)>,
     draft: &mut Draft<'_>,
 ) {
-    let was_waiting = Step::of(&status.message).is_some();
+    let (reason, wait) = wait.unzip();
+    let was_waiting = status.reason().is_some();
     let Some(message) = wait.as_deref().or_else(|| was_waiting.then_some(GOES_ON)) else { return };
     let message = &message[..message.floor_char_boundary(limits::MESSAGE_BYTES)];
     // The message of a rollback gives its cause.
@@ -180,7 +185,8 @@ fn tell_wait(
         return;
     }
     draft.reason(Subject::Service(service.id), format!("{}: {message}", service.spec.name));
-    let status = UpdateStatus { message: message.to_owned(), ..status.clone() };
+    let reason = view.state.storable_reason(reason);
+    let status = UpdateStatus { message: message.to_owned(), reason, ..status.clone() };
     let (id, version) = (service.id, service.version);
     draft.last_command(Command::SetUpdateStatus { id, version, status });
 }
@@ -379,7 +385,7 @@ fn stop(
     service: &Service,
     status: &UpdateStatus,
     config: &UpdateConfig,
-    failure: &str,
+    (failure, reason): (&str, Option<StatusReason>),
     draft: &mut Draft<'_>,
 ) {
     let is_forward = status.state == UpdateState::Updating;
@@ -398,10 +404,10 @@ fn stop(
     draft.reason(Subject::Service(service.id), format!("{}: {message}", service.spec.name));
     let (id, version) = (service.id, service.version);
     draft.last_command(if is_taken_back {
-        Command::RollbackService { id, version, message }
+        Command::RollbackService { id, version, message, reason }
     } else {
         let state = if is_forward { UpdateState::Paused } else { UpdateState::RollbackPaused };
-        let status = UpdateStatus { state, message, ..status.clone() };
+        let status = UpdateStatus { state, message, reason, ..status.clone() };
         Command::SetUpdateStatus { id, version, status }
     });
 }
@@ -413,10 +419,10 @@ fn complete(service: &Service, status: &UpdateStatus, draft: &mut Draft<'_>) {
         (UpdateState::RollbackCompleted, "rollback completed")
     };
     // No task records a failed pull, so its reason stays in the message.
-    let message = match Step::decode(&status.message) {
-        Some((step @ Step::PullFailed, reason)) if state == UpdateState::RollbackCompleted => {
-            format!("{message}: {}", step.encode(reason))
-        }
+    let keeps_cause = state == UpdateState::RollbackCompleted
+        && status.reason() == Some(StatusReason::PullFailed);
+    let message = match status.message.split_once(": ") {
+        Some((_, cause)) if keeps_cause => format!("{message}: {cause}"),
         _ => message.to_owned(),
     };
     draft.reason(Subject::Service(service.id), format!("{}: {message}", service.spec.name));
@@ -428,6 +434,7 @@ fn complete(service: &Service, status: &UpdateStatus, draft: &mut Draft<'_>) {
             started_at: status.started_at,
             completed_at: Some(draft.now),
             message,
+            reason: status.reason.filter(|_| keeps_cause),
         },
     });
 }

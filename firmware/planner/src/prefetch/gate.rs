@@ -10,7 +10,6 @@ use super::{current, has_room, holds, is_eligible};
 use crate::{
     scheduler::filter,
     view::{Board, View},
-    waits::Step,
 };
 
 /// Whether a running task may be replaced.
@@ -66,7 +65,7 @@ impl<'v, 'a> Gate<'v, 'a> {
             PrefetchState::Done => Readiness::Ready,
             PrefetchState::Failed(reason) => {
                 let (image, node) = (&reference.name, node.name());
-                Readiness::Failed(Step::PullFailed.encode(&format!("{image} on {node}: {reason}")))
+                Readiness::Failed(format!("failed to pull {image} on {node}: {reason}"))
             }
         }
     }

@@ -36,6 +36,7 @@ fn crash(world: &mut World, service: ServiceId, code: Option<i32>) -> [Vec<Probl
     let status = TaskStatus {
         exit_code: code,
         error: "output".into(),
+        reason: code.map(|_| bramble_cluster::StatusReason::Unhealthy),
         ..status(TaskState::Failed, world.now)
     };
     let reports = vec![TaskReport { id: task.id, status }];

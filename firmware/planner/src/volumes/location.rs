@@ -33,6 +33,8 @@ pub(crate) struct Location {
 pub(crate) enum Wait {
     /// No node suits it, for this reason.
     Blocked(String),
+    /// A node suits it, but this fixed address is in use.
+    Address(std::net::IpAddr),
     /// Its data or a dependency is unavailable.
     Outage(String),
     /// A normal step comes first, such as the start of a dependency or the move of a volume.

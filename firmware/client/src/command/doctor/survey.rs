@@ -8,10 +8,7 @@ use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
 use tokio::time::timeout;
 
-use crate::{
-    api::{Client, Query},
-    command::node_logs::is_unknown_route,
-};
+use crate::api::{Client, Query, is_unknown_route};
 
 const PATH: &str = "/bramble/node/diagnostics";
 /// How long one node may take.

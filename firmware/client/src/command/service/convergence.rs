@@ -8,8 +8,8 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use bramble_api_types::{self as types, task::Task};
-use bramble_cluster::SCHEDULE_LABEL;
-use bramble_planner::waits::{Step, TaskWait};
+use bramble_cluster::{SCHEDULE_LABEL, StatusReason};
+use bramble_planner::waits::TaskWait;
 use clap::Args;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
@@ -35,7 +35,7 @@ enum Progress {
     /// All tasks run, after a failed pull rolled back the last update.
     RolledBack { wanted: u64, reason: String },
     /// Still converging, with any task error and whether it is likely to persist.
-    Going { running: u64, wanted: u64, trouble: Option<String>, is_failing: bool },
+    Going { running: u64, wanted: u64, trouble: Option<String>, is_failing: bool, is_pulling: bool },
     /// Every task runs and is of the newest specification.
     There { wanted: u64 },
     /// Needs manual intervention.
@@ -169,12 +169,12 @@ impl Way {
                 self.is_stuck = true;
                 self.trouble = reason;
             }
-            Progress::Going { running, wanted, trouble, is_failing } => {
+            Progress::Going { running, wanted, trouble, is_failing, is_pulling } => {
                 self.steady_since = None;
                 self.bar.set_length(wanted);
                 self.bar.set_position(running);
                 let trouble = trouble.unwrap_or_default();
-                self.has_pulled |= Step::of(&trouble) == Some(Step::Pulling);
+                self.has_pulled |= is_pulling;
                 if trouble != self.trouble && !trouble.is_empty() {
                     said = Some(format!("service {}: {trouble}", self.name));
                 }
@@ -313,21 +313,18 @@ fn judge(
         let reason = format!("service {name} failed and will not be restarted: {error}");
         return Progress::Stuck { reason };
     }
+    let reason = status.and_then(types::service::UpdateStatus::reason);
     let finished = latest().filter(|task| has_finished(task)).count() as u64;
     if running + finished == wanted && !is_rolling && !leftover {
-        if Step::of(message) == Some(Step::PullFailed) {
+        if reason == Some(StatusReason::PullFailed) {
             return Progress::RolledBack { wanted, reason: message.to_owned() };
         }
         return Progress::There { wanted };
     }
-    let trouble = match Step::of(message) {
-        Some(Step::Held) => Some(format!(
-            "{message}: resume them with `bramble cluster update --hold-updates=false`"
-        )),
-        Some(Step::Pulling | Step::PullFailed) => Some(message.to_owned()),
-        None => trouble(),
-    };
-    Progress::Going { running, wanted, trouble, is_failing }
+    let is_pulling = reason == Some(StatusReason::Pulling)
+        || of_now().any(|task| task.status.reason() == Some(StatusReason::Pulling));
+    let trouble = update_wait(reason, message).or_else(trouble);
+    Progress::Going { running, wanted, trouble, is_failing, is_pulling }
 }
 
 /// Whether the last change only replaced the tasks.
@@ -336,6 +333,16 @@ fn is_restart(service: &types::service::Service) -> bool {
     let (mut before, now) = (previous.task_template.clone(), &service.spec.task_template);
     std::mem::replace(&mut before.force_update, now.force_update) != now.force_update
         && before == *now
+}
+
+/// What a rolling update waits for.
+fn update_wait(reason: Option<StatusReason>, message: &str) -> Option<String> {
+    Some(match reason? {
+        StatusReason::Held => {
+            format!("{message}: resume them with `bramble cluster update --hold-updates=false`")
+        }
+        _ => message.to_owned(),
+    })
 }
 
 /// A task that waits for a dependency or a volume is not unplaceable.
@@ -413,7 +420,9 @@ fn judge_job(
                 service.spec.name
             ),
         },
-        trouble => Progress::Going { running: done, wanted: all, trouble, is_failing },
+        trouble => {
+            Progress::Going { running: done, wanted: all, trouble, is_failing, is_pulling: false }
+        }
     }
 }
 

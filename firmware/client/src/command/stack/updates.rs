@@ -13,7 +13,7 @@ use hyper::Method;
 
 use super::waiting::path;
 use crate::{
-    api::{Client, Query, is_not_found, json_body, no_body},
+    api::{Client, Query, is_unknown_route, json_body, no_body},
     command::{
         human::ago,
         operation::follow_unless_quiet,
@@ -138,7 +138,7 @@ pub(super) async fn roll_back(
 
 /// Replaces the error of a node that lacks these routes.
 pub(super) fn explain_missing_route(error: Error) -> Error {
-    match is_not_found(&error) && error.to_string().contains("page not found") {
+    match is_unknown_route(&error) {
         true => anyhow!("the cluster runs an earlier release: update all nodes first"),
         false => error,
     }

@@ -104,7 +104,7 @@ fn new_content_is_rolled_out_and_can_be_rolled_back() {
     assert_eq!(state.service(service_id(7)).unwrap().update_status, None, "it has no secret");
 
     let (id, version, message) = (service_id(8), Version(0), String::new());
-    let back = Command::RollbackService { id, version, message };
+    let back = Command::RollbackService { id, version, message, reason: None };
     apply_one(&mut state, 4_000, back).unwrap();
     assert_eq!(content(&state), b"old");
 }

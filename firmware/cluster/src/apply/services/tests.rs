@@ -18,7 +18,11 @@ fn update(state: &mut ClusterState, version: u64, spec: ServiceSpec) -> Outcome 
 
 fn rollback(state: &mut ClusterState) -> Outcome {
     let (id, version) = (service_id(7), Version(0));
-    apply_one(state, 4_000, Command::RollbackService { id, version, message: "why".to_owned() })
+    apply_one(
+        state,
+        4_000,
+        Command::RollbackService { id, version, message: "why".to_owned(), reason: None },
+    )
 }
 
 fn forced(force: u64) -> ServiceSpec {
@@ -55,6 +59,7 @@ fn set_status(state: &mut ClusterState, to: UpdateState) {
         started_at: at(1),
         completed_at: None,
         message: "x".repeat(limits::MESSAGE_BYTES * 2),
+        reason: None,
     };
     let (id, version) = (service_id(7), Version(0));
     apply_one(state, 3_500, Command::SetUpdateStatus { id, version, status }).unwrap();
@@ -171,7 +176,8 @@ fn long_messages_are_cut_between_characters() {
     let message = "é".repeat(limits::MESSAGE_BYTES);
     update(&mut state, 0, forced(1)).unwrap();
     let (id, version) = (service_id(7), Version(0));
-    apply_one(&mut state, 4_000, Command::RollbackService { id, version, message }).unwrap();
+    apply_one(&mut state, 4_000, Command::RollbackService { id, version, message, reason: None })
+        .unwrap();
     let status = state.service(id).unwrap().update_status.clone().unwrap();
     assert_eq!(status.message.len(), limits::MESSAGE_BYTES);
 }

@@ -197,6 +197,7 @@ fn only_a_waiting_task_is_assigned_or_explained() {
         id: task_id(1),
         version: Version(version),
         error: "no room".to_owned(),
+        reason: None,
     };
     let assign = |version| Command::AssignTask {
         id: task_id(1),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::super::Stamp;
 use crate::{
     ClusterState, MigrationPhase, NodeId, Rejection, TaskState, Volume, VolumeCopy, VolumeId,
-    VolumeReport, VolumeState, limits, task::words,
+    VolumeReport, VolumeState, limits,
 };
 
 impl ClusterState {
@@ -121,7 +121,7 @@ impl ClusterState {
             for id in unstarted.map(|task| task.id).collect::<Vec<_>>() {
                 self.change_task(id, stamp, |task| {
                     (task.status.state, task.status.since) = (TaskState::Rejected, stamp.at);
-                    task.status.error = words(error);
+                    task.status.set_error(error);
                 });
             }
             self.volumes.remove(volume.copy.id);

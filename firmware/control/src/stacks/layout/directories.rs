@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 use crate::services::data::{mounts, source_of};
+use bramble_api_types::ErrorDetail;
 use bramble_api_types::service::STACK_LABEL;
 use bramble_api_types::stack::{Layout, PathKind};
 use bramble_cluster::{
@@ -14,7 +15,7 @@ use bramble_cluster::{
 
 use super::{
     adoption::Search,
-    facts::{Facts, Refusal, RelativeMount},
+    facts::{DetailedRefusal, Facts, RelativeMount},
     paths::{below, file_name, lineage, looks_like_file, volume_name},
 };
 
@@ -26,11 +27,20 @@ struct Root<'a> {
     members: Vec<RelativeMount<'a>>,
 }
 
+/// Why a root is refused.
+struct Fault(String, ErrorDetail);
+
+impl From<String> for Fault {
+    fn from(reason: String) -> Self {
+        Self(reason, ErrorDetail::key("volumes"))
+    }
+}
+
 pub(super) fn assign(
     facts: &Facts,
     services: &mut [ServiceSpec],
     layout: &mut Layout,
-) -> Result<(), Refusal> {
+) -> Result<(), DetailedRefusal> {
     let mut roots: BTreeMap<&str, Vec<RelativeMount<'_>>> = BTreeMap::new();
     for member in facts.relative_mounts() {
         let is_root = |path: &&str| {
@@ -45,7 +55,10 @@ pub(super) fn assign(
         let service = members[0].service.name.clone();
         let root = Root { facts, path, volume: volume_name(&facts.stack, path), members };
         if !root.is_config() {
-            kinds.extend(root.assign(layout).map_err(|reason| (service, reason))?);
+            kinds.extend(
+                root.assign(layout)
+                    .map_err(|Fault(reason, detail)| DetailedRefusal((service, reason), detail))?,
+            );
         }
     }
     for spec in services {
@@ -69,7 +82,7 @@ impl<'a> Root<'a> {
     }
 
     /// Returns the replacement for each bind source.
-    fn assign(&self, layout: &mut Layout) -> Result<Vec<(&'a str, MountKind)>, String> {
+    fn assign(&self, layout: &mut Layout) -> Result<Vec<(&'a str, MountKind)>, Fault> {
         let Self { facts, path, volume, members } = self;
         self.check()?;
         let mut labels = Labels::from([
@@ -152,16 +165,17 @@ impl<'a> Root<'a> {
     }
 
     /// Checks a root that is deployed for the first time, and returns a warning about it.
-    fn check_new(&self, has_content: bool, is_static: bool) -> Result<Option<String>, String> {
+    fn check_new(&self, has_content: bool, is_static: bool) -> Result<Option<String>, Fault> {
         let Self { facts, path, volume, members } = self;
         for member in members.iter().filter(|it| it.local.kind == PathKind::Missing) {
             let previous = facts.previous(member.service).into_iter();
             let mut configs = previous.flat_map(|spec| &spec.task.container.documents);
             let path = &member.local.relative;
             if looks_like_file(path) || configs.any(|it| it.target == member.mount.target) {
-                return Err(format!(
+                let reason = format!(
                     "{path} was not found: provide it with the Compose file (it can be empty)"
-                ));
+                );
+                return Err(Fault(reason, ErrorDetail::MissingFile(path.clone())));
             }
         }
         Ok(if !has_content {

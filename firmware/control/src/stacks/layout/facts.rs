@@ -9,14 +9,25 @@ use crate::{
     services::data::{mounts, source_of},
     volume_survey::Survey,
 };
-use bramble_api_types::service::STACK_LABEL;
 use bramble_api_types::stack::LocalPath;
+use bramble_api_types::{ErrorDetail, service::STACK_LABEL};
 use bramble_cluster::{
     ClusterState, Feature, Labels, Mount, MountKind, NodeId, Service, ServiceSpec,
 };
 
 /// The name of a service that cannot be deployed, and the reason.
 pub(super) type Refusal = (String, String);
+
+/// A refusal, and what it concerns.
+#[derive(Debug)]
+pub(super) struct DetailedRefusal(pub(super) Refusal, pub(super) ErrorDetail);
+
+/// A layout is about volumes, unless stated otherwise.
+impl From<Refusal> for DetailedRefusal {
+    fn from(refusal: Refusal) -> Self {
+        Self(refusal, ErrorDetail::key("volumes"))
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Facts {

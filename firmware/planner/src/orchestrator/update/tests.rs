@@ -252,7 +252,12 @@ fn a_rollback_leaves_alone_what_never_changed() {
         .collect();
     assert_eq!(untouched.len(), 2);
     let message = "asked for".to_owned();
-    world.apply(vec![Command::RollbackService { id: service, version: Version(0), message }]);
+    world.apply(vec![Command::RollbackService {
+        id: service,
+        version: Version(0),
+        message,
+        reason: None,
+    }]);
     world.live();
     assert_eq!(state(&world, service), UpdateState::RollbackCompleted);
     let claims = world.claims(service);
@@ -394,7 +399,7 @@ fn an_update_taken_back_before_its_successor_ran_leaves_the_running_tasks_alone(
     assert_eq!(waiting(&world, service), 1);
     let message = String::new();
     let (id, version) = (service, Version(0));
-    world.apply(vec![Command::RollbackService { id, version, message }]);
+    world.apply(vec![Command::RollbackService { id, version, message, reason: None }]);
     world.live();
     assert_eq!(world.claims(service).iter().map(|task| task.id).collect::<Vec<_>>(), before);
     assert_eq!(state(&world, service), UpdateState::RollbackCompleted);
@@ -453,7 +458,7 @@ fn a_successor_of_an_earlier_roll_out_that_is_wanted_again_keeps_its_slot_busy()
     world.change_task(service, |task| task.force_update = 2);
     let message = String::new();
     let (id, version) = (service, Version(0));
-    world.apply(vec![Command::RollbackService { id, version, message }]);
+    world.apply(vec![Command::RollbackService { id, version, message, reason: None }]);
     world.settle();
     assert_eq!(waiting(&world, service), 1, "the roll-out took another slot");
     world.pass(crate::timing::ROOM_PATIENCE);

@@ -98,7 +98,12 @@ fn a_single_writer_of_a_stored_stack_stops_first_unless_it_allows_the_overlap() 
             world.live();
             let (version, message) = (Default::default(), String::new());
             match is_rollback {
-                true => world.apply(vec![Command::RollbackService { id, version, message }]),
+                true => world.apply(vec![Command::RollbackService {
+                    id,
+                    version,
+                    message,
+                    reason: None,
+                }]),
                 false => world.change_task(id, |task| task.force_update += 1),
             }
             world.settle();

@@ -33,7 +33,13 @@ fn only_new_tasks_that_run_count() {
     let one = BTreeSet::from(["a".to_owned()]);
     let there = Progress::There { wanted: 2 };
     assert_eq!(judge(&service(2, 2, "completed"), &tasks, &both), there);
-    let going = Progress::Going { running: 1, wanted: 2, trouble: None, is_failing: false };
+    let going = Progress::Going {
+        running: 1,
+        wanted: 2,
+        trouble: None,
+        is_failing: false,
+        is_pulling: false,
+    };
     assert_eq!(judge(&service(2, 2, "completed"), &tasks, &one), going);
     let rolling = judge(&service(2, 2, "updating"), &tasks, &both);
     assert!(matches!(rolling, Progress::Going { running: 2, .. }));
@@ -52,7 +58,7 @@ fn task_errors_are_reported() {
     };
     let going = |error: &str, is_failing| {
         let trouble = Some(error.to_owned());
-        Progress::Going { running: 0, wanted: 1, trouble, is_failing }
+        Progress::Going { running: 0, wanted: 1, trouble, is_failing, is_pulling: false }
     };
     assert_eq!(judged("pending", "no board has room"), going("no board has room", true));
     assert_eq!(judged("pending", "waits for db to start"), going("waits for db to start", false));
@@ -69,7 +75,13 @@ fn only_repeated_failures_of_current_tasks_count() {
     let failing = judge(&service(1, 0, ""), &tasks, &all);
     assert!(matches!(failing, Progress::Going { is_failing: true, .. }), "{failing:?}");
     let fresh = judge(&service(1, 0, ""), &tasks, &BTreeSet::new());
-    let going = Progress::Going { running: 0, wanted: 1, trouble: None, is_failing: false };
+    let going = Progress::Going {
+        running: 0,
+        wanted: 1,
+        trouble: None,
+        is_failing: false,
+        is_pulling: false,
+    };
     assert_eq!(fresh, going);
 }
 
@@ -125,9 +137,9 @@ fn a_failed_restart_is_not_called_an_update() {
 #[test]
 fn a_held_update_is_explained() {
     let mut held = service(1, 1, "updating");
-    held.update_status.get_or_insert_default().message = Step::Held.encode("");
+    held.update_status.get_or_insert_default().reason = Some("held".to_owned());
     let progress = judge(&held, &[], &BTreeSet::new());
     assert!(
-        matches!(progress, Progress::Going { trouble: Some(it), .. } if it.contains("on hold"))
+        matches!(progress, Progress::Going { trouble: Some(it), .. } if it.contains("--hold-updates"))
     );
 }

@@ -11,6 +11,9 @@ import { describeDevice } from './model.js';
 const FORCE_LABEL = 'Hide or replace what is there';
 const SMB_ADDRESS = /^\s*(smb:|cifs:|\/\/|\\\\)/i;
 
+/** Nodes of earlier releases send only a message. @type {(error: Error) => boolean} */
+const legacyNeedsForce = ({ message }) => message.includes('use --force');
+
 /**
  * The fields that disks and shares have in common. `source` is the rest of the request, and `children` its fields.
  * @type {(props: DiskDialogProps & {
@@ -31,7 +34,7 @@ function AddDialog({ title, submit, existing, source, isAlwaysReadOnly, list, re
   const add = async () => {
     const body = { ...source, Name: name, Path: path, ReadOnly: isReadOnly, Force: isRefused && consent.isGiven };
     await post('/bramble/disks', body).catch((error) => {
-      if (error.message.includes('--force')) setConsent({ subject, isGiven: false });
+      if (error.body?.needs_force ?? legacyNeedsForce(error)) setConsent({ subject, isGiven: false });
       throw new Error(error.message.replace('use --force', `choose \`${FORCE_LABEL}\``)
         .replace('use --password-stdin', 'enter it as the password'));
     });
