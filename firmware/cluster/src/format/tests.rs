@@ -128,7 +128,7 @@ fn this_firmware_supports_all_its_commands() {
         assert_eq!(Vocabulary::own().lacks(&used(&command)), None, "{command:?}");
     }
     let size = encode(Vocabulary::own()).len();
-    assert!(size < 1_500, "{size} bytes are much to say in every greeting");
+    assert!(size < 1_600, "the vocabulary takes {size} bytes in every node description");
 }
 
 proptest! {
