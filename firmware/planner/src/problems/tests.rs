@@ -108,7 +108,7 @@ fn a_failed_restart_is_not_called_an_update() {
     world.live();
     crash(&mut world, service, Some(1));
     let problem = only(&world);
-    assert_eq!(problem.title, "web could not be restarted");
+    assert_eq!(problem.title, "Service web could not be restarted");
     assert!(problem.remedies.iter().all(|it| it.action != Action::RollbackService));
 }
 

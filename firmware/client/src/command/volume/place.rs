@@ -182,8 +182,8 @@ pub(super) fn choose(found: &[ListedVolume]) -> Result<&ListedVolume> {
             bail!("volume {name} {}", replication.message);
         }
         let first = match status.as_str() {
-            "unreachable" => "bring the node back online. If it is gone for good,",
-            "missing" => "reconnect its disk. If the data is gone for good,",
+            "unreachable" => "bring the node back online. If it is permanently lost,",
+            "missing" => "reconnect its disk. If the data is permanently lost,",
             _ => "either",
         };
         bail!(
