@@ -2,8 +2,10 @@
 //! tests.
 
 mod backups;
+mod catalog;
 mod containers;
 mod files;
+mod import;
 mod ingress;
 mod mesh;
 mod offsite;

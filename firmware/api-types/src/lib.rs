@@ -8,6 +8,7 @@
 
 pub mod access;
 pub mod acme;
+pub mod apps;
 pub mod attachment;
 pub mod builtin;
 pub mod cluster_backup;
@@ -23,6 +24,7 @@ pub mod files;
 pub mod frames;
 pub mod image;
 pub mod ingress;
+pub mod initial_data;
 pub mod json;
 pub mod live;
 pub mod mount;

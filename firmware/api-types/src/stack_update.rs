@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::stack::{DeployRequest, ImageUpdate};
+use crate::{
+    apps::Answers,
+    stack::{DeployRequest, ImageUpdate},
+};
 
 /// How a new version is tried.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +90,9 @@ pub struct UpdateRequest {
     pub tags: BTreeMap<String, String>,
     /// A new definition, instead of `services` and `tags`.
     pub deployment: Option<DeployRequest>,
+    /// The choices for the current version of the stack's catalogue entry, instead of those three.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub app: Option<Answers>,
     /// The images of the plan that the user has seen. Any others are refused.
     pub confirmed: Option<Vec<ImageChange>>,
     /// Whether a path may start empty or get other data.
@@ -136,6 +142,8 @@ pub struct AvailableUpdate {
     pub newer_tag: Option<String>,
     /// The newest tag of the same shape with a higher major version.
     pub major_tag: Option<String>,
+    /// The version of the stack's catalogue entry, if the store has changed it.
+    pub app_version: Option<String>,
     /// What an unattended update does about it, and which checks have failed.
     pub notes: Vec<String>,
 }

@@ -230,6 +230,7 @@ impl World {
             mirrors: bramble_storage::mirror::Mirrors::default(),
             usage: Default::default(),
             os_offer: watch::Sender::default(),
+            stores: Default::default(),
         });
         self.boards
             .lock()

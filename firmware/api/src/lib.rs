@@ -32,6 +32,7 @@ mod websocket;
 mod absent;
 mod access;
 mod acme;
+mod apps;
 mod backups;
 mod build;
 mod certificate;

@@ -12,7 +12,7 @@ use axum::{
 use bramble_control::Control;
 
 use crate::{
-    absent, access, acme, admission, backups, build, certificate, cluster_backup, containers,
+    absent, access, acme, admission, apps, backups, build, certificate, cluster_backup, containers,
     diagnostics, disks, documents, events, exec, images, ingress, live, logs, metrics, networks,
     nodes, notifications, operations, os, overview, owner, prefix::API_VERSION, protection,
     registries, rehearsal, routes::Routes, services, settings, stacks, swarm, system, tasks, trace,
@@ -23,6 +23,7 @@ use crate::{
 const RESOURCES: &[fn() -> Routes] = &[
     access::routes,
     acme::routes,
+    apps::routes,
     build::routes,
     certificate::routes,
     containers::routes,

@@ -1,5 +1,7 @@
 //! Docker-style commands, one module per resource. Each command makes a request or two.
 
+mod app;
+mod app_choices;
 mod archive;
 mod board;
 #[cfg(target_os = "linux")]
@@ -23,8 +25,8 @@ mod network;
 #[cfg(not(target_os = "linux"))]
 mod no_cards;
 mod node;
-mod notify;
 mod node_logs;
+mod notify;
 mod offsite;
 mod operation;
 mod os;
@@ -130,6 +132,9 @@ pub enum Command {
     /// Deploy, update and restart applications from Compose files
     #[command(subcommand)]
     Stack(stack::Stack),
+    /// Find and install applications from stores
+    #[command(subcommand)]
+    App(app::App),
     /// List and inspect tasks
     #[command(subcommand)]
     Task(task::Task),
@@ -227,6 +232,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Node(verb) => verb.run(&client).await,
             Command::Service(verb) => verb.run(&client).await,
             Command::Stack(verb) => verb.run(&client).await,
+            Command::App(verb) => verb.run(&client).await,
             Command::Task(verb) => verb.run(&client).await,
             Command::Network(verb) => verb.run(&client).await,
             Command::Ingress(verb) => verb.run(&client).await,

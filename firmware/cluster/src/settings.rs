@@ -2,12 +2,15 @@
 //!
 //! Only requests are validated. Stored keys that a release does not know are kept.
 
+mod app_sources;
+
 use std::{fmt, time::Duration};
 
 use bramble_units::{DurationSyntax, parse_duration};
 use jiff::tz::TimeZoneDatabase;
 use serde::{Deserialize, Serialize};
 
+pub use self::app_sources::AppSource;
 use crate::{ClusterState, Labels, Rejection, Timestamp};
 
 /// The IANA name of the time zone.
@@ -34,8 +37,10 @@ pub const NOTIFY_RESOLVE_DELAY: &str = "notify.resolve-delay";
 pub const NOTIFY_PING_INTERVAL: &str = "notify.ping-interval";
 /// The address of the dashboard in notifications.
 pub const NOTIFY_DASHBOARD_URL: &str = "notify.dashboard-url";
+/// The stores of the application catalogue.
+pub const APP_SOURCES: &str = "apps.sources";
 /// The keys that users can set.
-pub const KEYS: [&str; 12] = [
+pub const KEYS: [&str; 13] = [
     TIME_ZONE,
     MQTT_URL,
     MQTT_BROKER,
@@ -48,6 +53,7 @@ pub const KEYS: [&str; 12] = [
     NOTIFY_RESOLVE_DELAY,
     NOTIFY_PING_INTERVAL,
     NOTIFY_DASHBOARD_URL,
+    APP_SOURCES,
 ];
 /// The engine label of a node whose `bramble.toml` overrides the MQTT settings.
 pub const MQTT_OVERRIDE_LABEL: &str = "board.mqtt-override";
@@ -157,6 +163,7 @@ pub fn default_value(key: &str) -> &'static str {
         TIME_ZONE => "UTC",
         MQTT_COMMANDS => "false",
         UPDATES_CHECK => "true",
+        APP_SOURCES => "casaos bigbear",
         NOTIFY_DELAY => "2m",
         NOTIFY_RESOLVE_DELAY | NOTIFY_PING_INTERVAL => "5m",
         _ => "",
@@ -227,6 +234,7 @@ fn normalize(key: &str, value: &str) -> Result<String, Rejection> {
         NOTIFY_DASHBOARD_URL if !is_index_url(&format!("{value}/index")) => {
             expected("a URL without credentials or a query, such as https://bramble.lan:7443")
         }
+        APP_SOURCES if !app_sources::is_valid(value) => expected(app_sources::SYNTAX),
         _ => Ok(value.to_owned()),
     }
 }
@@ -291,6 +299,9 @@ mod tests {
             (MQTT_USERNAME, "hidden\nroot"),
             (MQTT_PASSWORD, "hidden"),
             (UPDATES_CHECK, "no"),
+            (APP_SOURCES, "hidden"),
+            (APP_SOURCES, "casaos casaos"),
+            (APP_SOURCES, "mine=https://me:hidden@nas/index.json"),
             (NOTIFY_DELAY, "25h"),
             (NOTIFY_PING_INTERVAL, "0s"),
             (NOTIFY_DASHBOARD_URL, "javascript:hidden"),

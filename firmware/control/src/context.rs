@@ -9,6 +9,7 @@ use bramble_storage::{backup::BackupState, disks::Disks, mirror::Mirrors};
 use tokio::sync::watch;
 
 use crate::{
+    apps::cache::StoreCache,
     cluster::Cluster,
     exec::record::Execs,
     live_view::viewers::Live,
@@ -54,6 +55,8 @@ pub struct Control {
     pub usage: UsageHistory,
     /// The OS update that this node last found as the leader.
     pub os_offer: watch::Sender<OsOffer>,
+    /// The application stores that this node has read recently.
+    pub stores: StoreCache,
 }
 
 impl fmt::Debug for Control {

@@ -16,6 +16,7 @@
 
 pub mod acme;
 pub mod admin;
+pub mod apps;
 pub mod backups;
 pub mod certificate;
 pub mod cluster;

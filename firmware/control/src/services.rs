@@ -19,8 +19,8 @@ use bramble_cluster::{
 use bramble_images::Credentials;
 
 use crate::{
-    Control, ControlError, filters::Filters, images::resolve, ingress, leader, lookup, peer::Call,
-    random::random,
+    Control, ControlError, apps::retained, filters::Filters, images::resolve, ingress, leader,
+    lookup, peer::Call, random::random,
 };
 
 /// The registry credentials with which the tasks of an updated service pull.
@@ -195,9 +195,12 @@ fn has_same_spec_since(service: &bramble_cluster::Service, version: Version) -> 
 /// Removes a service.
 pub async fn remove(control: &Control, name: &str) -> Result<(), ControlError> {
     let state = control.cluster.state();
-    let id = lookup::service(&state, name)?.id;
-    if id == PROXY_SERVICE && !state.routes().is_empty() {
+    let service = lookup::service(&state, name)?;
+    if service.id == PROXY_SERVICE && !state.routes().is_empty() {
         return Err(ingress::managed(name));
     }
-    control.cluster.change(Command::RemoveService { id }).await.map(drop)
+    retained::save_files(control, &service.spec).await;
+    control.cluster.change(Command::RemoveService { id: service.id }).await?;
+    retained::prune_icons(control, &service.spec).await;
+    Ok(())
 }

@@ -5,6 +5,7 @@ mod build;
 mod data_plan;
 mod deployer;
 mod digests;
+pub mod initial_data;
 pub mod layout;
 mod location;
 pub mod restore;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 
 use bramble_api_types::{
     ErrorDetail,
+    initial_data::DataRequest,
     stack::{Base, ResolveImage, StackPlan, StackSources, StackSpec},
 };
 use bramble_compose::{
@@ -84,7 +86,7 @@ pub async fn preview_rollback(
     let existing = existing(&deployer, &name).await?;
     let preview = preview(&deployer, &stack, &existing, true).await?;
     let warnings = [transaction.accepted.warnings, preview.remarks].concat();
-    Ok(StackPlan { name, changes: preview.changes, warnings })
+    Ok(StackPlan { name, changes: preview.changes, data: Vec::new(), warnings })
 }
 
 fn load(
@@ -129,14 +131,16 @@ async fn deploy_loaded(
     let preview = preview(&deployer, &stack, &existing, prunes).await?;
     let checked = check(&deployer, &stack, prunes, &builds).await?;
     let warnings = [stack.warnings.clone(), checked.warnings.clone(), preview.remarks].concat();
-    let result = StackPlan { name: stack.name.clone(), changes: preview.changes, warnings };
+    let mut data = Vec::new();
+    if is_dry_run && existing.services.is_empty() {
+        let request = DataRequest { services: stack.services.clone(), ..DataRequest::default() };
+        // A stack whose data suits no single node can still be deployed.
+        data = initial_data::plan(control, &stack.name, &request).await.unwrap_or_default().volumes;
+    }
+    let result = StackPlan { name: stack.name.clone(), changes: preview.changes, data, warnings };
     if !is_dry_run {
         // Even an unchanged stack replaces a content image that was lost.
-        for image in images.iter().filter(|it| control.images.find(it.digest).is_none()) {
-            let mut archive = Vec::new();
-            image.write(&mut archive).map_err(|error| ControlError::internal(&error))?;
-            upload::store(control, image.digest, std::io::Cursor::new(archive)).await?;
-        }
+        upload::store_missing(control, &images).await?;
         let steps = plan(&stack, &existing, prunes);
         let task = bramble_threads::spawn(async move {
             commit(&deployer, (&stack, &checked), &steps, prunes, false).await
@@ -161,7 +165,7 @@ pub async fn remove(
     if !is_dry_run {
         apply(deployer, removal(&existing)).await?;
     }
-    Ok(StackPlan { name, changes: preview.changes, warnings: preview.remarks })
+    Ok(StackPlan { name, changes: preview.changes, data: Vec::new(), warnings: preview.remarks })
 }
 
 /// Applies the steps in a task of their own, so that a client that disconnects interrupts nothing.

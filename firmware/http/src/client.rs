@@ -45,6 +45,8 @@ pub enum Redirects {
     Any,
     /// None from HTTPS to HTTP.
     NoDowngrade,
+    /// None to another scheme, host or port, so that a server cannot direct a request into the LAN.
+    SameOrigin,
 }
 
 /// A file could not be downloaded.
@@ -119,6 +121,11 @@ impl Client {
                     let is_downgrade = origin.is_secure && !next.starts_with("https://");
                     if is_downgrade && redirects == Redirects::NoDowngrade {
                         let reason = format!("it redirects to {next}, which is not encrypted");
+                        return Err(unreachable(io::Error::other(reason)));
+                    }
+                    let next_origin = next.parse().ok().and_then(|next| Origin::of(&next));
+                    if redirects == Redirects::SameOrigin && next_origin != Some(origin) {
+                        let reason = format!("it redirects to {next}, which is another server");
                         return Err(unreachable(io::Error::other(reason)));
                     }
                     next.to_owned()

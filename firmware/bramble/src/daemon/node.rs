@@ -429,6 +429,7 @@ async fn control(
         disks,
         usage: Default::default(),
         os_offer: watch::Sender::default(),
+        stores: Default::default(),
     })
 }
 

@@ -20,6 +20,11 @@ pub(super) fn printable(text: &str) -> String {
     escaped
 }
 
+/// [`printable`] for several lines, each of which ends with a line break.
+pub(super) fn printable_lines(text: &str) -> String {
+    text.lines().map(|line| printable(line) + "\n").collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

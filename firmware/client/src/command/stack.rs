@@ -2,8 +2,11 @@
 
 mod backup;
 mod build;
+mod data;
 mod export;
 mod files;
+#[cfg(target_os = "linux")]
+mod import;
 mod preview;
 mod protect;
 mod remote;
@@ -23,8 +26,12 @@ use bramble_compose::{
 };
 use clap::{Args, Subcommand};
 
-use self::{
+pub(super) use self::{
     preview::{PlanFormat, print_changes},
+    updates::explain_missing_route,
+    waiting::wait_until_running,
+};
+use self::{
     sources::{Disk, Sources},
     waiting::Deployment,
 };
@@ -92,6 +99,9 @@ pub enum Stack {
     Logs(StackLogs),
     /// Print the stored Compose file of a stack, or write all its files to a directory
     Export(export::Export),
+    /// Move a Compose project with its data and images from Docker on this computer
+    #[cfg(target_os = "linux")]
+    Import(Box<import::Import>),
     /// Back up all volumes of a stack at one moment, with its definition and own images
     Backup(backup::Backup),
     /// List the stack backups that can be restored, newest first
@@ -133,6 +143,9 @@ pub struct Deploy {
     /// Also build the images that already exist
     #[arg(long)]
     build: bool,
+    /// Fill a mount's new volume from a tar archive, a directory or its single file
+    #[arg(long, value_name = "SERVICE:/TARGET=PATH", conflicts_with_all = ["watch", "dry_run"])]
+    data: Vec<data::Supply>,
     /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
@@ -179,6 +192,8 @@ impl Stack {
             Self::Ls { format } => stored::list(client, &format).await,
             Self::Logs(logs) => logs.run(client).await,
             Self::Export(export) => export.run(client).await,
+            #[cfg(target_os = "linux")]
+            Self::Import(import) => import.run(client).await,
             Self::Backup(backup) => backup.run(client).await,
             Self::Backups(backups) => backups.run(client).await,
             Self::Restore(restore) => restore.run(client).await,
@@ -248,6 +263,7 @@ impl Deploy {
         let checked = check(client, wanted, self.prune, &[]).await?;
         warn(&checked.warnings);
         warn(&preview.remarks);
+        data::supply(client, wanted, &self.data, self.wait.quiet).await?;
         for image in images {
             files::upload(client, image, self.wait.quiet).await?;
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bramble_cluster::{Digest, chain};
+use bramble_compose::deploy::ContentImage;
 use futures_util::future::join_all;
 use hyper::Method;
 use tokio::{io::AsyncRead, time::timeout};
@@ -16,6 +17,19 @@ use crate::{
 const REPLICAS: usize = 2;
 /// How long a deployment waits for them.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Stores the images that this node lacks.
+pub(super) async fn store_missing(
+    control: &Control,
+    images: &[ContentImage],
+) -> Result<(), ControlError> {
+    for image in images.iter().filter(|it| control.images.find(it.digest).is_none()) {
+        let mut archive = Vec::new();
+        image.write(&mut archive).map_err(|error| ControlError::internal(&error))?;
+        store(control, image.digest, std::io::Cursor::new(archive)).await?;
+    }
+    Ok(())
+}
 
 /// Loads the OCI archive of a content image. Fails if it does not contain `digest`.
 pub async fn store(

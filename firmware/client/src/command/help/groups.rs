@@ -16,7 +16,7 @@ pub(super) fn of(path: &str) -> &'static [Group] {
 }
 
 const ROOT: &[Group] = &[
-    ("Everyday commands", &["stack", "ps", "logs", "exec", "top", "problems", "why"]),
+    ("Everyday commands", &["app", "stack", "ps", "logs", "exec", "top", "problems", "why"]),
     (
         "Applications",
         &["service", "task", "ingress", "network", "secret", "config", "image", "registry"],
@@ -35,7 +35,7 @@ const STACK: &[Group] = &[
         "Backups and failover",
         &["protect", "backup", "backups", "restore", "test-failover", "unprotect"],
     ),
-    ("Configuration", &["diff", "config", "services", "export"]),
+    ("Configuration", &["diff", "config", "services", "export", "import"]),
 ];
 
 const VOLUME: &[Group] = &[

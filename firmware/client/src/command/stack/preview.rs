@@ -24,7 +24,7 @@ pub struct PlanFormat {
 }
 
 /// Prints a plan: one row per changed field, or one JSON line per object.
-pub(super) fn print_changes(changes: &[Change], format: &PlanFormat) -> Result<()> {
+pub(in crate::command) fn print_changes(changes: &[Change], format: &PlanFormat) -> Result<()> {
     let PlanFormat { format, no_trunc } = format.clone();
     if format.as_deref() == Some("json") {
         let lines = changes.iter().map(line).collect::<Result<String>>()?;

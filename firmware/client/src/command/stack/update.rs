@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal};
 
 use anyhow::{Result, bail};
 use bramble_api_types::{
+    apps::{Answers, AppStatus},
     stack::ResolveImage,
     stack_update::{
         CheckpointVolume, ImageChange, TrialOptions, TrialPlan, UpdatePlan, UpdateRequest,
@@ -24,11 +25,13 @@ use super::{
     waiting::{Deployment, path},
 };
 use crate::{
-    api::{Client, Query, json_body},
+    api::{Client, Query, is_unknown_route, json_body},
     command::{
+        app_choices::AppChoices,
         human::{binary_size, short_id},
         operation::Follower,
         output::{print, warn},
+        printable::{printable, printable_lines},
         question::is_agreed,
     },
 };
@@ -56,6 +59,11 @@ pub struct Update {
     /// With -c: when to look up image tags, as in `stack deploy`
     #[arg(long, value_name = "WHEN", requires = "files")]
     resolve_image: Option<ResolveImage>,
+    /// Ignore a new version in the store that the stack was installed from
+    #[arg(long, conflicts_with = "files")]
+    images_only: bool,
+    #[command(flatten)]
+    choices: AppChoices,
     /// Leave a mount, or a directory in one, out of this and later checkpoints
     #[arg(long, value_name = "MOUNT")]
     exclude: Vec<String>,
@@ -98,6 +106,7 @@ impl Update {
             false => Default::default(),
         };
         let prompts = !self.yes && !self.dry_run && io::stdin().is_terminal();
+        request.app = self.store_update(client, &request, prompts).await?;
         let mut plan = self.send(client, "trial-plan", &request).await?;
         if prompts && choose_volumes(&plan, &mut request.options)? {
             plan = self.send(client, "trial-plan", &request).await?;
@@ -165,6 +174,36 @@ impl Update {
             },
             ..UpdateRequest::default()
         }
+    }
+
+    /// The answers for a new version of the stack's catalogue entry, if that is to be installed.
+    async fn store_update(
+        &self,
+        client: &Client,
+        request: &UpdateRequest,
+        prompts: bool,
+    ) -> Result<Option<Answers>> {
+        let names_images = self.images_only || !self.services.is_empty() || !self.tags.is_empty();
+        let mut status: Option<AppStatus> = None;
+        if !names_images && request.deployment.is_none() {
+            status = match client.get(&path(&self.name, "app"), &Query::new()).await {
+                Err(error) if is_unknown_route(&error) => None,
+                result => result?,
+            };
+        }
+        let AppStatus { installed, update, error } = status.unwrap_or_default();
+        warn(error.map(|error| printable(&error) + "; checking only the images").as_slice());
+        let Some(update) = update else {
+            if !self.choices.is_empty() {
+                warn(&["--set, --location and --allow apply only to a store's new version".into()]);
+            }
+            return Ok(None);
+        };
+        self.report(&printable_lines(&format!(
+            "Store:       {} {} -> {}\n{}",
+            installed.title, installed.version, update.version, update.release_notes
+        )))?;
+        self.choices.answer(&update.questions, &update.digest, prompts).map(Some)
     }
 
     /// Adds the Compose files to the request, and returns what must precede its start.

@@ -18,6 +18,7 @@ use crate::{
         human::ago,
         operation::follow_unless_quiet,
         output::{ListFormat, Table, print, warn},
+        printable::printable,
         question::is_agreed,
         service::WaitOptions,
     },
@@ -137,7 +138,7 @@ pub(super) async fn roll_back(
 }
 
 /// Replaces the error of a node that lacks these routes.
-pub(super) fn explain_missing_route(error: Error) -> Error {
+pub(in crate::command) fn explain_missing_route(error: Error) -> Error {
     match is_unknown_route(&error) {
         true => anyhow!("the cluster runs an earlier release: update all nodes first"),
         false => error,
@@ -169,7 +170,10 @@ fn list(all: Vec<AvailableUpdate>, format: &ListFormat) -> Result<()> {
         ("NEW MAJOR", "MajorTag"),
         ("NOTES", "Notes"),
     ]);
-    for AvailableUpdate { stack, image, newer_tag, major_tag, notes } in all {
+    for AvailableUpdate { stack, image, newer_tag, major_tag, app_version, mut notes } in all {
+        notes.extend(
+            app_version.iter().map(|version| format!("the store has a new entry: {version}")),
+        );
         table.row([
             ("Stack", stack),
             ("Service", image.service),
@@ -179,7 +183,8 @@ fn list(all: Vec<AvailableUpdate>, format: &ListFormat) -> Result<()> {
             ("Latest", image.latest.unwrap_or_default()),
             ("NewerTag", newer_tag.unwrap_or_default()),
             ("MajorTag", major_tag.unwrap_or_default()),
-            ("Notes", notes.join("; ")),
+            ("AppVersion", app_version.unwrap_or_default()),
+            ("Notes", printable(&notes.join("; "))),
         ]);
     }
     table.print(format)

@@ -127,13 +127,22 @@ impl Deployment {
     }
 }
 
+/// Waits until all services of a stack run.
+pub(in crate::command) async fn wait_until_running(
+    client: &Client,
+    stack: &str,
+    is_quiet: bool,
+) -> Result<()> {
+    Deployment { name: stack.to_owned(), is_quiet, ..Deployment::default() }.wait(client).await
+}
+
 /// The API path of an action on a stack.
 pub(super) fn path(stack: &str, action: &str) -> String {
     format!("/bramble/stacks/{}/{action}", escape(stack))
 }
 
 /// Prints the last log lines of the newest failed task, on a best-effort basis.
-async fn show_last_lines(client: &Client, service: &str) {
+pub(super) async fn show_last_lines(client: &Client, service: &str) {
     let tasks =
         ps::tasks(client, &[format!("service={service}")]).await.unwrap_or_default().into_iter();
     // Skip tasks that are running or never started.

@@ -21,6 +21,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{compare, mounts::image_config, retag::with_tag, services_of};
 use crate::{
     Control, ControlError,
+    apps::installed,
     images::resolve,
     lookup,
     stacks::{digests::was_rejected, stored},
@@ -45,7 +46,8 @@ pub async fn list(
         Some(name) => vec![name.to_owned()],
         None => stored::list(control)?.into_iter().map(|stack| stack.name).collect(),
     };
-    let all = try_join_all(names.iter().map(|name| offers(control, name).boxed())).await?;
+    let all =
+        try_join_all(names.iter().map(|name| offers_with_entry(control, name).boxed())).await?;
     let (state, now) = (control.cluster.state(), (control.cluster.now)());
     let describe = |Offer { mut listed, candidate }| {
         let stack = state.stacks().get(&listed.stack).filter(|it| it.updates.window.is_some());
@@ -73,6 +75,17 @@ pub async fn list(
         listed
     };
     Ok(all.into_iter().flatten().map(describe).collect())
+}
+
+/// Also checks the store of a stack from the catalogue.
+async fn offers_with_entry(control: &Control, name: &str) -> Result<Vec<Offer>, ControlError> {
+    let (offers, app) = tokio::join!(offers(control, name), installed::check(control, name));
+    let (mut offers, app) = (offers?, app.unwrap_or_default());
+    for Offer { listed, .. } in &mut offers {
+        listed.app_version = app.update.as_ref().map(|update| update.version.clone());
+        listed.notes.extend(app.error.clone());
+    }
+    Ok(offers)
 }
 
 /// Checks the services of a stack, in the order of their names.
@@ -112,8 +125,14 @@ async fn offer(
         }
     }
     let stack = spec.stack().unwrap_or_default().to_owned();
-    let listed =
-        AvailableUpdate { stack, image, newer_tag: tags.compatible, major_tag: tags.major, notes };
+    let listed = AvailableUpdate {
+        stack,
+        image,
+        newer_tag: tags.compatible,
+        major_tag: tags.major,
+        app_version: None,
+        notes,
+    };
     Offer { listed, candidate: found }
 }
 

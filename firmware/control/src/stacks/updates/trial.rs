@@ -11,7 +11,7 @@ use bramble_cluster::{ClusterState, Feature, StackDeployment};
 use bramble_images::Credentials;
 use futures_util::FutureExt;
 
-use super::{images, mounts, services_of};
+use super::{entry::EntryUpdate, images, mounts, services_of};
 use crate::{
     Control, ControlError, leader,
     operations::{id_or_new, update::PlannedUpdate},
@@ -48,6 +48,7 @@ pub(super) struct Prepared<'a> {
     plan: UpdatePlan,
     /// `None` if there is nothing to update.
     work: Option<(Transaction<'a>, PlannedUpdate)>,
+    entry: Option<EntryUpdate>,
 }
 
 impl<'a> Prepared<'a> {
@@ -61,12 +62,13 @@ impl<'a> Prepared<'a> {
         state.require(Feature::Updates)?;
         state.check_stack_unlocked(name)?;
         services_of(&state, name)?;
-        let transaction = match &request.deployment {
-            Some(_) if !request.services.is_empty() || !request.tags.is_empty() => {
-                return Err(ControlError::BadRequest(
-                    "`Deployment` excludes `Services` and `Tags`".to_owned(),
-                ));
-            }
+        require_one_kind(request)?;
+        let entry = match &request.app {
+            Some(answers) => Some(EntryUpdate::plan(control, name, answers).boxed().await?),
+            None => None,
+        };
+        let files = request.deployment.as_ref().or_else(|| Some(&entry.as_ref()?.request));
+        let transaction = match files {
             Some(files) => {
                 Transaction::plan(control, name, files.clone(), credentials).boxed().await?
             }
@@ -80,7 +82,7 @@ impl<'a> Prepared<'a> {
         let mut plan =
             UpdatePlan { images: image_changes(&state, deployment), ..UpdatePlan::default() };
         if transaction.is_unchanged {
-            return Ok(Self { control, request, plan, work: None });
+            return Ok(Self { control, request, plan, work: None, entry });
         }
         plan.warnings.clone_from(&transaction.accepted.warnings);
         let history = stored::history(control, name)?;
@@ -105,8 +107,12 @@ impl<'a> Prepared<'a> {
         if update.plan.is_rolling && !state.stacks().contains_key(name) {
             plan.warnings.push("the stack gets revisions and the life cycle of `bramble stack deploy`: to keep Swarm's, update it with `docker stack deploy`".to_owned());
         }
+        if let Some(entry) = &entry {
+            plan.warnings.splice(..0, entry.warnings.clone());
+            plan.mount_changes.extend(entry.risk.clone());
+        }
         plan.trial = Some(update.plan.clone());
-        Ok(Self { control, request, plan, work: Some((transaction, update)) })
+        Ok(Self { control, request, plan, work: Some((transaction, update)), entry })
     }
 
     /// Fails if the update must not start.
@@ -133,6 +139,9 @@ impl<'a> Prepared<'a> {
     pub(super) async fn start(self) -> Result<UpdatePlan, ControlError> {
         self.check()?;
         let Some((transaction, update)) = self.work else { return Ok(self.plan) };
+        if let Some(entry) = &self.entry {
+            entry.stage(self.control).boxed().await?;
+        }
         let operation = if update.plan.is_rolling {
             let id = id_or_new(self.request.options.operation.as_deref())?;
             transaction.watched_as(id).commit().await?.operation
@@ -142,6 +151,16 @@ impl<'a> Prepared<'a> {
         };
         Ok(UpdatePlan { operation, ..self.plan })
     }
+}
+
+fn require_one_kind(request: &UpdateRequest) -> Result<(), ControlError> {
+    let names_images = !request.services.is_empty() || !request.tags.is_empty();
+    let message = match (request.app.is_some(), request.deployment.is_some(), names_images) {
+        (true, true, _) | (true, _, true) => "`App` excludes `Deployment`, `Services` and `Tags`",
+        (_, true, true) => "`Deployment` excludes `Services` and `Tags`",
+        _ => return Ok(()),
+    };
+    Err(ControlError::BadRequest(message.to_owned()))
 }
 
 fn awaits_builds(request: &UpdateRequest) -> bool {

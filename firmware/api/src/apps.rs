@@ -1,0 +1,126 @@
+//! The application catalogue.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use axum::{
+    Json,
+    extract::{Path, State},
+    http::{StatusCode, header},
+    response::{IntoResponse, Response},
+    routing::{delete, get, post},
+};
+use bramble_api_types::apps::{
+    AppDetails, AppStatus, Catalog, InstallRequest, Installation, InstalledApp, NewSource, Source,
+};
+use bramble_control::{
+    Control,
+    apps::{
+        browse::{self, Search},
+        icon, install, installed, sources,
+    },
+};
+
+use crate::{
+    body::JsonBody,
+    error::ApiError,
+    parameters::Parameters,
+    routes::{Routes, Target},
+};
+
+pub(crate) fn routes() -> Routes {
+    Routes::on(Target::Leader)
+        .read("/bramble/apps", get(search))
+        .read("/bramble/apps/{source}/{id}", get(show))
+        .read("/bramble/apps/{source}/{id}/icon", get(icon))
+        .change("/bramble/apps/{source}/{id}/install", post(install))
+        .read("/bramble/installed-apps", get(list_installed))
+        .read("/bramble/stacks/{name}/app", get(check))
+        .change("/bramble/stacks/{name}/passwords", get(passwords))
+        .read("/bramble/app-sources", get(list_sources))
+        .change("/bramble/app-sources", post(add_source))
+        .change("/bramble/app-sources/{name}", delete(remove_source))
+}
+
+async fn search(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+) -> Result<Json<Catalog>, ApiError> {
+    let search = Search {
+        words: parameters.text("search"),
+        category: parameters.non_empty("category"),
+        source: parameters.non_empty("source"),
+        refreshes: parameters.flag("refresh"),
+    };
+    Ok(Json(browse::search(&control, &search).await?))
+}
+
+async fn show(
+    State(control): State<Arc<Control>>,
+    Path((source, id)): Path<(String, String)>,
+    parameters: Parameters,
+) -> Result<Json<AppDetails>, ApiError> {
+    Ok(Json(install::show(&control, (&source, &id), parameters.non_empty("stack")).await?))
+}
+
+/// An image element runs no script. These headers keep a browser from opening an icon otherwise.
+async fn icon(
+    State(control): State<Arc<Control>>,
+    Path((source, id)): Path<(String, String)>,
+) -> Result<Response, ApiError> {
+    let icon = icon::get(&control, &source, &id).await?;
+    let headers = [
+        (header::CONTENT_TYPE, icon.media_type),
+        (header::CONTENT_DISPOSITION, "attachment"),
+        (header::CONTENT_SECURITY_POLICY, "default-src 'none'; sandbox"),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::CACHE_CONTROL, "private, max-age=86400"),
+    ];
+    Ok((headers, icon.bytes).into_response())
+}
+
+async fn install(
+    State(control): State<Arc<Control>>,
+    Path((source, id)): Path<(String, String)>,
+    parameters: Parameters,
+    JsonBody(request): JsonBody<InstallRequest>,
+) -> Result<Json<Installation>, ApiError> {
+    Ok(Json(install::install(control, (&source, &id), request, parameters.flag("dry-run")).await?))
+}
+
+async fn list_installed(State(control): State<Arc<Control>>) -> Json<Vec<InstalledApp>> {
+    Json(bramble_threads::blocking(move || installed::list(&control)).await)
+}
+
+async fn check(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+) -> Json<Option<AppStatus>> {
+    Json(installed::check(&control, &name).await)
+}
+
+async fn passwords(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+) -> Result<Json<BTreeMap<String, String>>, ApiError> {
+    Ok(Json(installed::passwords(&control, &name)?))
+}
+
+async fn list_sources(State(control): State<Arc<Control>>) -> Json<Vec<Source>> {
+    Json(sources::list(&control.cluster.state()))
+}
+
+async fn add_source(
+    State(control): State<Arc<Control>>,
+    JsonBody(source): JsonBody<NewSource>,
+) -> Result<StatusCode, ApiError> {
+    sources::add(&control, source).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn remove_source(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    sources::remove(&control, &name).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

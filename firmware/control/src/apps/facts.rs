@@ -1,0 +1,59 @@
+//! Collects what a conversion must know about the cluster.
+
+use bramble_catalog::{Entry, Facts};
+use bramble_cluster::{ContainerNetwork, DeviceSource};
+use serde_json::Value;
+
+use crate::{Control, ControlError, peer, random::random};
+
+/// The ports and host names of `stack` itself count as free.
+pub(super) async fn gather(
+    control: &Control,
+    entry: &Entry,
+    stack: &str,
+) -> Result<Facts, ControlError> {
+    let mut facts = Facts { seed: random()?, ..Facts::default() };
+    facts.ports.extend(container_ports(control).await);
+    let state = control.cluster.state();
+    let ingress = match state.is_ingress_enabled() {
+        true => state.ingress_settings().clone(),
+        false => state.initial_ingress_settings(),
+    };
+    facts.http_port = ingress.http_port;
+    facts.ports.extend([ingress.http_port, ingress.https_port]);
+    facts.time_zone = state.settings().time_zone().to_owned();
+    for service in state.services().values().filter(|it| it.spec.stack() != Some(stack)) {
+        let ports = service.spec.endpoint.ports.iter().chain(&service.endpoint.ports);
+        facts.ports.extend(ports.map(|port| port.published));
+        let routes = service.spec.routes(service.id).unwrap_or_default();
+        if service.spec.task.network() != ContainerNetwork::Own {
+            facts.ports.extend(routes.iter().map(|route| route.port));
+        }
+        facts.hosts.extend(routes.into_iter().map(|route| route.host));
+    }
+    for node in state.task_nodes().filter(|node| !node.has_left).map(|node| &node.description) {
+        let mut devices = entry.devices();
+        devices.retain(|path| DeviceSource::Path(path.clone()).is_at(&node.devices));
+        facts.devices.push(devices);
+        facts.hosts.insert(format!("{}.local", node.hostname.to_ascii_lowercase()));
+        facts.memory_bytes = facts.memory_bytes.max(node.resources.memory_bytes);
+    }
+    Ok(facts)
+}
+
+/// The ports that standalone containers publish, which only their nodes know.
+async fn container_ports(control: &Control) -> Vec<u16> {
+    let mut ports = Vec::new();
+    let others = peer::query_all::<Vec<Value>>(control, "/containers/json").await;
+    for container in others.iter().flat_map(|(_, containers)| containers) {
+        if container["Labels"]["com.docker.swarm.task.id"].is_null() {
+            let listed = container["Ports"].as_array().into_iter().flatten();
+            ports.extend(listed.filter_map(|it| u16::try_from(it["PublicPort"].as_u64()?).ok()));
+        }
+    }
+    for container in control.engine.list() {
+        let attached = control.engine.networks().container(container.state.run);
+        ports.extend(attached.unwrap_or_default().ports.iter().map(|port| port.port));
+    }
+    ports
+}

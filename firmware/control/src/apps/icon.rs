@@ -1,0 +1,52 @@
+//! The icons of applications. A browser gets them from a node, and never contacts a store.
+
+use bramble_catalog::Listing;
+use bramble_cluster::limits::CONFIG_BYTES;
+
+use super::{retained, sources, store::Store};
+use crate::{Control, ControlError};
+
+/// An image. An SVG file can contain script, so it must not be served as a document.
+#[derive(Debug)]
+pub struct Icon {
+    /// Its type by its content, whatever the store claims.
+    pub media_type: &'static str,
+    /// Its content.
+    pub bytes: Vec<u8>,
+}
+
+/// The icon of an entry: the cluster's copy if it is installed, or else the store's.
+pub async fn get(control: &Control, source: &str, id: &str) -> Result<Icon, ControlError> {
+    let state = control.cluster.state();
+    if let Some(icon) = retained::icon(&state, source, id).and_then(recognize) {
+        return Ok(icon);
+    }
+    let store = sources::open(control, &sources::find(&state, source)?.url, false).await?;
+    download(&store, store.listing(id)?).await
+}
+
+pub(super) async fn download(store: &Store, listing: &Listing) -> Result<Icon, ControlError> {
+    let icon = match listing.icon.as_str() {
+        "" => None,
+        path => recognize(&store.read(path, CONFIG_BYTES).await?),
+    };
+    icon.ok_or_else(|| ControlError::Missing(format!("{} has no valid icon", listing.id)))
+}
+
+fn recognize(bytes: &[u8]) -> Option<Icon> {
+    let media_type = match bytes {
+        [0x89, b'P', b'N', b'G', ..] => "image/png",
+        [0xff, 0xd8, 0xff, ..] => "image/jpeg",
+        [b'G', b'I', b'F', b'8', ..] => "image/gif",
+        [b'R', b'I', b'F', b'F', _, _, _, _, b'W', b'E', b'B', b'P', ..] => "image/webp",
+        _ if is_svg(&String::from_utf8_lossy(bytes)) => "image/svg+xml",
+        _ => return None,
+    };
+    Some(Icon { media_type, bytes: bytes.to_vec() })
+}
+
+/// Whether the first element, after any declarations and comments, is `svg`.
+fn is_svg(text: &str) -> bool {
+    let mut tags = text.split('<').skip(1);
+    tags.find(|tag| !tag.starts_with(['?', '!'])).is_some_and(|tag| tag.starts_with("svg"))
+}

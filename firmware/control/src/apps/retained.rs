@@ -1,0 +1,130 @@
+//! What the cluster keeps beside an application's stack: a config with its icon while it is
+//! installed, and a secret with its files after it was removed.
+//!
+//! Volumes outlive their stack, and a database accepts only the password that it was created with.
+//! Neither document has the stack's label, so no deployment prunes it.
+
+use std::collections::BTreeSet;
+
+use bramble_api_types::stack::StackSources;
+use bramble_catalog::ID_LABEL;
+use bramble_cluster::{
+    ClusterState, Command, Document, DocumentId, DocumentKind, DocumentSpec, Labels, ServiceSpec,
+};
+use ring::digest::{SHA256, digest};
+
+use super::browse::installations;
+use crate::{Control, ControlError, random::random, stacks::stored};
+
+const ICON_PREFIX: &str = "bramble-icon.";
+/// The part of the space for secrets and configs that icons may take.
+const ICONS_BYTES: usize = 2 << 20;
+
+/// Saves an application's files, before one of its services is removed. A failure must not prevent
+/// that: an installation over the data then asks for the passwords.
+pub(crate) async fn save_files(control: &Control, service: &ServiceSpec) {
+    if service.labels.contains_key(ID_LABEL)
+        && !service.task.container.mounts.is_empty()
+        && let Some(stack) = service.stack()
+        && let Ok(sources) = stored::export(control, stack, None)
+        && let Ok(json) = serde_json::to_vec(&sources)
+        && let Err(error) = save(control, DocumentKind::Secret, files_name(stack), json).await
+    {
+        tracing::warn!(stack, %error, "failed to keep the passwords of a removed application");
+    }
+}
+
+/// The files of a removed stack, if it was installed from this entry. Another store must not
+/// inherit its data and privileges by using the same ID.
+pub(super) fn files(
+    state: &ClusterState,
+    stack: &str,
+    source: &str,
+    id: &str,
+) -> Option<StackSources> {
+    let secret = state.document_by_name(DocumentKind::Secret, &files_name(stack))?;
+    let sources = serde_json::from_slice(&secret.spec.content).ok()?;
+    let origin = bramble_catalog::origin(&sources)?;
+    (origin.source == source && origin.id == id).then_some(sources)
+}
+
+/// Removes those files once the stack exists again.
+pub(super) async fn discard_files(control: &Control, stack: &str) {
+    let state = control.cluster.state();
+    if let Some(secret) = state.document_by_name(DocumentKind::Secret, &files_name(stack)) {
+        discard(control, secret.id).await;
+    }
+}
+
+pub(super) fn icon<'a>(state: &'a ClusterState, source: &str, id: &str) -> Option<&'a [u8]> {
+    Some(&state.document_by_name(DocumentKind::Config, &icon_name(source, id))?.spec.content)
+}
+
+/// Keeps an icon if there is space. Otherwise it continues to come from the store.
+pub(super) async fn save_icon(control: &Control, source: &str, id: &str, icon: Vec<u8>) {
+    let used: usize = icons(&control.cluster.state()).map(|it| it.spec.content.len()).sum();
+    if used + icon.len() <= ICONS_BYTES
+        && let Err(error) = save(control, DocumentKind::Config, icon_name(source, id), icon).await
+    {
+        tracing::warn!(id, %error, "failed to keep an application's icon");
+    }
+}
+
+/// Removes the icons that no application needs, after a service was removed.
+pub(crate) async fn prune_icons(control: &Control, removed: &ServiceSpec) {
+    if !removed.labels.contains_key(ID_LABEL) {
+        return;
+    }
+    for id in unused_icons(&control.cluster.state()) {
+        discard(control, id).await;
+    }
+}
+
+fn unused_icons(state: &ClusterState) -> Vec<DocumentId> {
+    let used = installations(state).into_keys().map(|(source, id)| icon_name(source, id));
+    let used = BTreeSet::from_iter(used);
+    icons(state).filter(|icon| !used.contains(&icon.spec.name)).map(|icon| icon.id).collect()
+}
+
+fn icons(state: &ClusterState) -> impl Iterator<Item = &Document> {
+    let all = state.documents().values().map(|document| &**document);
+    all.filter(|it| it.spec.kind == DocumentKind::Config && it.spec.name.starts_with(ICON_PREFIX))
+}
+
+async fn save(
+    control: &Control,
+    kind: DocumentKind,
+    name: String,
+    content: Vec<u8>,
+) -> Result<(), ControlError> {
+    let (labels, content) = (Labels::new(), content.into());
+    let spec = Box::new(DocumentSpec { kind, name, labels, content, has_templates: false });
+    let command = match control.cluster.state().document_by_name(kind, &spec.name) {
+        Some(old) if old.spec == *spec => return Ok(()),
+        Some(old) => Command::UpdateDocument { id: old.id, version: old.version, spec },
+        None => {
+            let id = DocumentId::from_random(u128::from_le_bytes(random()?));
+            Command::CreateDocument { id, spec }
+        }
+    };
+    control.cluster.change(command).await.map(drop)
+}
+
+async fn discard(control: &Control, id: DocumentId) {
+    if let Err(error) = control.cluster.change(Command::RemoveDocument { id }).await {
+        tracing::warn!(%id, %error, "failed to remove an application's unused secret or config");
+    }
+}
+
+fn files_name(stack: &str) -> String {
+    format!("bramble-app.{}", shorten(stack))
+}
+
+fn icon_name(source: &str, id: &str) -> String {
+    format!("{ICON_PREFIX}{}", shorten(&format!("{source}.{id}")))
+}
+
+/// Fits a text into a document's name, and keeps it unique.
+fn shorten(text: &str) -> String {
+    format!("{text:.38}-{}", hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..6]))
+}

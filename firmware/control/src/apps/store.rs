@@ -1,0 +1,104 @@
+//! Downloads a store's files. Every request goes to the origin that the administrator configured.
+
+use std::time::Duration;
+
+use bramble_catalog::{
+    Credit, Details, ENTRY_BYTES, Entry, INDEX_BYTES, Index, Listing, read_credit, read_details,
+    read_index,
+};
+use bramble_cluster::chain;
+use bramble_http::{Client, Connector, Redirects};
+use bytes::Bytes;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper::StatusCode;
+use tokio::{sync::Semaphore, time::timeout};
+
+use crate::ControlError;
+
+/// For a whole file. An index and an entry together must take less than a node waits for the leader.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How many files of a store are in transfer at a time.
+const DOWNLOADS: usize = 16;
+
+/// A store whose index has been read.
+#[derive(Debug)]
+pub(super) struct Store {
+    pub(super) index: Index,
+    pub(super) credit: Credit,
+    /// The URL of the index's directory. The index's own `base_url` is not trusted.
+    directory: String,
+    client: Client,
+    downloads: Semaphore,
+}
+
+impl Store {
+    pub(super) async fn load(connector: Connector, url: &str) -> Result<Self, ControlError> {
+        let (directory, file) = url.rsplit_once('/').unwrap_or((url, ""));
+        let store = Self {
+            index: Index::default(),
+            credit: Credit::default(),
+            directory: directory.to_owned(),
+            client: Client::new(connector),
+            downloads: Semaphore::new(DOWNLOADS),
+        };
+        let (index, credit) =
+            tokio::join!(store.read(file, INDEX_BYTES), store.read("store.json", ENTRY_BYTES));
+        let bytes = index?;
+        let index = bramble_threads::blocking(move || read_index(&bytes)).await;
+        let index = index.map_err(|error| bad_gateway(format!("{url}: {error}")))?;
+        let credit = credit.ok().and_then(|bytes| read_credit(&bytes).ok()).unwrap_or_default();
+        Ok(Self { index, credit, ..store })
+    }
+
+    pub(super) fn listing(&self, id: &str) -> Result<&Listing, ControlError> {
+        self.index.listings.iter().find(|listing| listing.id == id).ok_or_else(|| {
+            match self.index.hidden.iter().find(|(hidden, _)| hidden == id) {
+                Some((_, cause)) => unusable(id, cause),
+                None => ControlError::NotFound { kind: "application", name: id.to_owned() },
+            }
+        })
+    }
+
+    /// Reads the current version of an entry. It can be installed without its description.
+    pub(super) async fn entry(&self, listing: &Listing) -> Result<(Entry, Details), ControlError> {
+        let details = async {
+            let path = Some(&listing.meta_path).filter(|path| !path.is_empty())?;
+            read_details(&self.read(path, ENTRY_BYTES).await.ok()?).ok()
+        };
+        let (compose, details) =
+            tokio::join!(self.read(&listing.compose_path, ENTRY_BYTES), details);
+        let compose = compose?;
+        let entry = bramble_threads::blocking(move || Entry::read(&compose)).await;
+        let entry = entry.map_err(|error| unusable(&listing.id, &error.to_string()))?;
+        Ok((entry, details.unwrap_or_default()))
+    }
+
+    /// Downloads a file of at most `limit` bytes.
+    pub(super) async fn read(&self, path: &str, limit: usize) -> Result<Bytes, ControlError> {
+        let url = format!("{}/{path}", self.directory);
+        let download = async {
+            let _permit = self.downloads.acquire().await;
+            let response = self.client.download(&url, Redirects::SameOrigin).await;
+            let (_, response) = response.map_err(|error| chain(&error))?;
+            match Limited::new(response.into_body(), limit).collect().await {
+                Ok(body) => Ok(body.to_bytes()),
+                Err(error) if error.is::<LengthLimitError>() => {
+                    Err(format!("{url} is larger than {} KiB", limit >> 10))
+                }
+                Err(error) => Err(format!("failed to download {url}: {error}")),
+            }
+        };
+        let late = |_| Err(format!("failed to download {url} within {} s", TIMEOUT.as_secs()));
+        timeout(TIMEOUT, download).await.unwrap_or_else(late).map_err(bad_gateway)
+    }
+}
+
+/// The error for an entry that cannot be used in this cluster.
+pub(super) fn unusable(id: &str, cause: &str) -> ControlError {
+    let message = format!("cannot use the store's entry {id}: {cause}");
+    ControlError::Refused { status: StatusCode::UNPROCESSABLE_ENTITY, message }
+}
+
+fn bad_gateway(message: String) -> ControlError {
+    ControlError::Refused { status: StatusCode::BAD_GATEWAY, message }
+}

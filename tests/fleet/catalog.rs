@@ -1,0 +1,64 @@
+//! Applications from a store of our own: installation, conversion, updates and bad input.
+
+mod extended;
+
+use crate::{app_store::AppStore, ingress::fixture::Home};
+
+const INSTALL: &str = "bramble app install";
+/// A web server that is not root. Like a database, it accepts only its first password.
+const NOTES: &str = r#"name: notes
+services:
+  app:
+    image: busybox
+    user: "1234"
+    command: [sh, -c, 'cd /data; [ -f key ] || echo "$$ADMIN_PASSWORD" >key; grep -qxF -e "$$ADMIN_PASSWORD" key && exec httpd -f -p 8000']
+    environment:
+      ADMIN_PASSWORD: changeme
+      RELEASE: one
+      THEME: light
+    ports: ["8080:8000"]
+    volumes: ["/DATA/AppData/$AppID/files:/data"]
+x-casaos: {main: app, port_map: "8080", version: "1.0"}
+"#;
+
+#[test]
+fn an_application_is_installed_opened_by_name_and_reinstalled_with_its_password() {
+    let home = Home::new(1);
+    let (project, store) = (&home.project, AppStore::start(&home.project.lab));
+    store.publish("notes", NOTES);
+    project.run("bramble app ls && bramble app source ls && bramble stack updates");
+    assert_eq!(store.requests(), 0);
+    assert_eq!(project.run("bramble app search -q NOTES"), "test/notes");
+    assert!(project.run(&format!("{INSTALL} notes --dry-run")).contains("notes_app"));
+    assert_eq!(project.run("bramble stack ls -q && bramble config ls -q"), "");
+
+    let output = project.run(&format!("{INSTALL} notes 2>&1"));
+    let password = project.run("bramble app passwords notes ADMIN_PASSWORD");
+    assert!(output.contains("http://notes.local") && !output.contains(&password), "{output}");
+    assert!(password.len() >= 16 && !project.lab.story().contains(&password));
+    home.await_page(1, "http://notes.local/key", &password);
+    project.refused(&format!("{INSTALL} notes --name notes"), "already exists");
+
+    project.run("bramble exec notes_app cp /data/key /data/old && docker stack rm notes");
+    assert_eq!(project.run("bramble config ls -q"), "");
+    project.run("docker service create -d --name other -p 8080:80 busybox");
+    project.run(&format!("{INSTALL} notes"));
+    assert_eq!(project.run("bramble app passwords notes ADMIN_PASSWORD"), password);
+    assert_eq!(project.run("docker secret ls -q --filter name=bramble-app"), "");
+    home.await_page(1, "http://notes.local/old", &password);
+
+    drop(store);
+    project.refused("bramble app search --refresh", "cannot be reached");
+    project.run(&format!(
+        "{} | cmp - ../store/www/apps/org.example.notes/icon.png",
+        get_icon("notes")
+    ));
+    assert_eq!(project.run("bramble stack update notes"), "Stack notes is up to date");
+}
+
+/// The command that downloads an icon.
+fn get_icon(name: &str) -> String {
+    format!(
+        "curl -s --noproxy '*' --unix-socket ${{DOCKER_HOST#unix://}} localhost/bramble/apps/test/org.example.{name}/icon"
+    )
+}
