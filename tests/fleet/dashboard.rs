@@ -75,6 +75,11 @@ mod extended {
     }
 
     #[test]
+    fn an_application_is_installed_from_a_store_in_three_clicks_and_updated() {
+        browse(&Home::new(1).project.lab, "apps.py", &[]);
+    }
+
+    #[test]
     fn a_notification_leads_to_the_repair_of_a_file_on_a_phone() {
         browse(&load_busybox(Lab::up(2)), "repair.py", &[]);
     }

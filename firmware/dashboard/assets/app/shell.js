@@ -8,7 +8,8 @@ import { signOut } from '../lib/session.js';
 import Overview from '../pages/overview.js';
 import { Confirmations } from '../ui/dialogs.js';
 import { Toasts } from '../ui/toasts.js';
-import { Button, classes, Empty, ErrorState, html, Icon, Loading, PageHeader, Resource, useModule } from '../ui.js';
+import { Button, classes, Empty, ErrorState, html, Icon, Loading, Menu, PageHeader } from '../ui.js';
+import { Resource, useModule } from '../ui.js';
 import { useErrorBoundary, useLayoutEffect } from '../vendor/hooks.mjs';
 import { render } from '../vendor/preact.mjs';
 import { ConnectionBanner, clusterStatus } from './connection.js';
@@ -18,12 +19,13 @@ import { ConnectionBanner, clusterStatus } from './connection.js';
 /** @typedef {() => Promise<{default: (props: PageProps) => View}>} Loader */
 
 /**
- * A page has either its own entry in the navigation, or a `parent`.
+ * A page has either its own entry in the navigation, or a `parent`. A phone lists the last entries under More.
  * @type {{id: string, label?: string, icon?: string, parent?: string, load?: Loader}[]}
  */
 const PAGES = [
   { id: 'overview', label: 'Overview', icon: 'layout-dashboard' },
   { id: 'problems', parent: 'overview', load: () => import('../pages/problems.js') },
+  { id: 'apps', label: 'Apps', icon: 'store', load: () => import('../pages/apps.js') },
   { id: 'stacks', label: 'Stacks', icon: 'layers', load: () => import('../pages/stacks.js') },
   { id: 'services', parent: 'stacks', load: () => import('../pages/services.js') },
   { id: 'nodes', label: 'Nodes', icon: 'server', load: () => import('../pages/nodes.js') },
@@ -33,6 +35,8 @@ const PAGES = [
   { id: 'secrets', label: 'Secrets', icon: 'key-round', load: () => import('../pages/secrets.js') },
   { id: 'settings', label: 'Settings', icon: 'settings', load: () => import('../pages/settings.js') },
 ];
+const SECTIONS = PAGES.filter((it) => !it.parent);
+const PHONE_SECTIONS = 5;
 
 /** Pages that render at once, also without a connection. @type {Map<string, (props: PageProps) => View>} */
 const loadedPages = new Map([['overview', Overview]]);
@@ -72,13 +76,16 @@ function App() {
 function Sidebar() {
   const current = PAGES.find((it) => it.id === route.value.page);
   const { tone, label } = clusterStatus();
+  const more = SECTIONS.slice(PHONE_SECTIONS).map(({ id, label, icon }) => ({ label, icon, href: href(id) }));
   return html`<header class="sidebar">
     <a class="brand" href=${href()}><img src="/favicon.svg" alt="" />Bramble</a>
     <nav aria-label="Main">
-      ${PAGES.filter((it) => !it.parent).map(({ id, label, icon }) => html`
-        <a key=${id} href=${href(id)} aria-current=${id === (current?.parent ?? current?.id) && 'page'}>
+      ${SECTIONS.map(({ id, label, icon }, index) => html`
+        <a key=${id} href=${href(id)} aria-current=${id === (current?.parent ?? current?.id) && 'page'}
+          class=${classes(index >= PHONE_SECTIONS && 'wide')}>
           <${Icon} name=${icon} />${label}
         </a>`)}
+      <${Menu} label="More pages" items=${more}>More<//>
     </nav>
     <div class="sidebar-footer">
       <a class="badge ${tone}" href=${href()} aria-live="polite">${label}</a>

@@ -11,6 +11,9 @@ import { reloadWhenReachable } from './recover.js';
  * @typedef {{data: T | undefined, error: Error | undefined, isLoading: boolean, reload: () => Promise<void>}} Resource
  */
 
+const TYPING_DELAY = 500;
+const NEAR_MARGIN = '400px';
+
 const hasQuorum = computed(() => cluster().has_quorum);
 const isLost = computed(() => connection.value === 'lost');
 
@@ -56,6 +59,21 @@ export function useResource(load, inputs = [], { interval } = {}) {
   }, [state, interval]);
 
   return { ...state, reload };
+}
+
+/** Delays a load, which the next keystroke then aborts. @type {() => Promise<void>} */
+export const afterTyping = () => new Promise((resolve) => setTimeout(resolve, TYPING_DELAY));
+
+/** Whether an element is in or near the viewport. @type {(element: {current: Element | null}) => boolean} */
+export function useIsNear(element) {
+  const [isNear, setNear] = useState(false);
+  useEffect(() => {
+    const options = { rootMargin: NEAR_MARGIN };
+    const observer = new IntersectionObserver((changes) => setNear(Boolean(changes.at(-1)?.isIntersecting)), options);
+    if (element.current) observer.observe(element.current);
+    return () => observer.disconnect();
+  }, []);
+  return isNear;
 }
 
 /**

@@ -25,7 +25,8 @@ export default function Overview() {
   return html`
     <${PageHeader} title="Overview" subtitle="${count(total, 'service')} on ${count(nodes().length, 'node')}">
       ${total > 0 && html`<${Button} icon="refresh-cw" href="#/stacks?updates=1">Image updates<//>`}
-      ${total > 0 && html`<${Button} changes kind="primary" icon="plus" href=${NEW_STACK}>New stack<//>`}
+      ${total > 0 && html`<${Button} changes icon="plus" href=${NEW_STACK}>New stack<//>`}
+      ${total > 0 && html`<${Button} changes kind="primary" icon="store" href=${href('apps')}>Install an app<//>`}
     <//>
     <${PendingNodes} />
     <${Problems} problems=${conditions()} />

@@ -44,12 +44,13 @@ function portLink(service, { published, target, protocol }) {
   return { label: `Port ${published}`, url: `${scheme}://${host}:${published}` };
 }
 
+/** @type {(service: Service) => {label: string, url?: string}[]} */
+export const portLinks = (service) => service.ports.filter((it) => it.published).map((it) => portLink(service, it));
+
 /** The ingress names of each service, or else its published ports. @type {(props: {services: Service[]}) => View} */
 export function Links({ services }) {
   const names = services.flatMap((it) => it.urls ?? []).map((url) => ({ label: url.split('//')[1], url }));
-  const ports = services
-    .filter((it) => !it.urls?.length)
-    .flatMap((service) => service.ports.filter((it) => it.published).map((port) => portLink(service, port)));
+  const ports = services.filter((it) => !it.urls?.length).flatMap(portLinks);
   const links = [...names, ...ports.filter((it) => it.url), ...ports.filter((it) => !it.url)];
   return links.length > 0 && html`<span class="links">
     ${links.slice(0, LINK_LIMIT).map(({ label, url }) => (url

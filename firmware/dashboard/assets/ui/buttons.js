@@ -59,12 +59,12 @@ export function CopyButton({ text, label = 'Copy' }) {
 /** @type {(props: {text: string}) => View} */
 export const Code = ({ text }) => html`<div class="code"><pre>${text}</pre><${CopyButton} text=${text} /></div>`;
 
-/** @type {(props: {label: string, items: (MenuItem | false | null | undefined)[]}) => View} */
-export function Menu({ label, items }) {
+/** @type {(props: {label: string, items: (MenuItem | false | null | undefined)[], children?: View}) => View} */
+export function Menu({ label, items, children }) {
   const [anchor, setAnchor] = useState(/** @type {HTMLElement | null} */ (null));
   return html`<span class="menu-anchor">
     <${Button} kind="ghost" icon="ellipsis" label=${label} aria-haspopup="menu" aria-expanded=${Boolean(anchor)}
-      onClick=${(event) => setAnchor(anchor ? null : event.currentTarget)} />
+      onClick=${(event) => setAnchor(anchor ? null : event.currentTarget)}>${children}<//>
     ${anchor && html`<${MenuList} ...${{ label, anchor }} items=${items.filter(Boolean)}
       onClose=${() => setAnchor(null)} />`}
   </span>`;

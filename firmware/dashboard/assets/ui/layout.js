@@ -20,15 +20,17 @@ import { classes, html, Icon } from './html.js';
 /**
  * The children are the page's actions.
  * @type {(props: {
- *   title: string, subtitle?: View, parents?: {label: string, href: string}[], status?: Status, children?: View,
+ *   title: string, subtitle?: View, parents?: {label: string, href: string}[], status?: Status, icon?: View,
+ *   children?: View,
  * }) => View}
  */
-export function PageHeader({ title, subtitle, parents = [], status, children }) {
+export function PageHeader({ title, subtitle, parents = [], status, icon, children }) {
   useEffect(() => {
     document.title = `${title} · Bramble`;
   }, [title]);
   return html`<header class="page-header">
-    <div class="heading">
+    <div class=${classes('heading', icon && 'with-icon')}>
+      ${icon}
       ${parents.length > 0 && html`<nav class="breadcrumbs" aria-label="Breadcrumb">
         ${parents.map(({ label, href }) => html`<a href=${href}>${label}</a><${Icon} name="chevron-right" />`)}
       </nav>`}

@@ -5,6 +5,7 @@ import { byName, count, imageName, matches } from '../../lib/format.js';
 import { services, servicesOf, stacks } from '../../lib/live.js';
 import { href } from '../../lib/router.js';
 import { serviceStatus, stackStatus } from '../../lib/status.js';
+import { StackIcon } from '../../ui/app-icon.js';
 import { Badge, Button, Card, Empty, html, Links, SearchField, Survival, useState } from '../../ui.js';
 import { Loss } from './protection.js';
 
@@ -77,7 +78,7 @@ function ApplicationCard({ name, link, detail, status, services }) {
   const isPublished = services.some((it) => it.urls?.length || it.ports.length);
   return html`<li class="card application">
     <div class="application-header">
-      <span class="tile" aria-hidden="true">${name[0]}</span>
+      <${StackIcon} name=${name} stack=${services[0].stack} />
       <div class="grow">
         <h3 class="truncate"><a class="name" href=${link} title=${name}>${name}</a></h3>
         <p class="muted small truncate">${detail}</p>
@@ -98,10 +99,12 @@ function ApplicationCard({ name, link, detail, status, services }) {
 
 /** @type {() => View} */
 export function FirstSteps() {
-  const actions = html`<${Button} changes kind="primary" icon="plus" href=${NEW_STACK}>New stack<//>`;
+  const actions = html`
+    <${Button} changes kind="primary" icon="store" href=${href('apps')}>Install an app<//>
+    <${Button} changes icon="plus" href=${NEW_STACK}>New stack<//>`;
   return html`<div class="column">
     <${Card}><${Empty} icon="layers" title="Deploy your first application" actions=${actions}>
-      Paste the Compose file from an application’s documentation. You see a plan before anything changes.
+      Choose one from the catalogue, or paste the Compose file from an application’s documentation.
     <//><//>
     <div class="split">
       <${Card} title="Try an example">

@@ -5,6 +5,7 @@ import { count } from '../../lib/format.js';
 import { servicesOf, stacks } from '../../lib/live.js';
 import { href, navigate } from '../../lib/router.js';
 import { stackStatus } from '../../lib/status.js';
+import { StackIcon } from '../../ui/app-icon.js';
 import { reportingErrors } from '../../ui/toasts.js';
 import { Button, Empty, html, Loading, Menu, PageHeader, Tabs, useEffect, useState } from '../../ui.js';
 import { VolumeLinks } from '../files/volumes.js';
@@ -66,6 +67,7 @@ export function StackPage({ name, tab, rollsBack }) {
   const remove = { label: 'Remove stack', icon: 'trash-2', danger: true, onSelect: () => removeStack(name) };
   return html`
     <${PageHeader} title=${name} parents=${PARENTS} status=${stackStatus(name)}
+      icon=${html`<${StackIcon} name=${name} />`}
       subtitle=${count(services.length, 'service') + (stack.revision ? ` · revision ${stack.revision}` : '')}>
       ${stack.is_stopped
         ? html`<${Button} changes icon="play" onClick=${() => startStack(name)}>Start<//>`

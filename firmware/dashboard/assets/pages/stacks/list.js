@@ -4,6 +4,7 @@ import { matches } from '../../lib/format.js';
 import { services, servicesOf, stacks } from '../../lib/live.js';
 import { href } from '../../lib/router.js';
 import { stackStatus } from '../../lib/status.js';
+import { StackIcon } from '../../ui/app-icon.js';
 import { Badge, Button, Card, Empty, html, Links, Menu, PageHeader, SearchField, Table, useState } from '../../ui.js';
 import { removeStack, startStack, stopStack } from './actions.js';
 import { ServiceTable } from './summary.js';
@@ -14,7 +15,9 @@ const COLUMNS = [
   {
     title: 'Name',
     sort: ({ name }) => name,
-    cell: ({ name }) => html`<a class="strong" href=${href('stacks', name)}>${name}</a>`,
+    cell: ({ name }) => html`<div class="stack-title">
+      <${StackIcon} name=${name} /><a class="strong" href=${href('stacks', name)}>${name}</a>
+    </div>`,
   },
   {
     title: 'State',
@@ -37,7 +40,7 @@ export function StackList() {
   const empty = search
     ? html`<${Empty} icon="search" title="No matching stacks">Search by stack, service or image name.<//>`
     : html`<${Empty} icon="layers" title="No stacks yet">
-        Choose New stack, and paste the Compose file from an application's documentation.
+        <a href=${href('apps')}>Install an app</a>, or choose New stack and paste a Compose file.
       <//>`;
   return html`
     <${PageHeader} title="Stacks" subtitle="Applications deployed from Compose files">

@@ -3,6 +3,7 @@
 import { count } from '../../lib/format.js';
 import { servicesOf, stacks } from '../../lib/live.js';
 import { Checkbox, FormDialog, html, Icon, loadStyles, Notice, useState } from '../../ui.js';
+import { InitialData } from './initial-data.js';
 
 await loadStyles('/pages/stacks.css');
 
@@ -10,7 +11,8 @@ await loadStyles('/pages/stacks.css');
  * @typedef {import('../../lib/types.js').View} View
  * @typedef {{Field: string, Old: string, New: string}} Difference
  * @typedef {{Action: string, Kind: string, Name: string, Differences: Difference[]}} Change
- * @typedef {{Name: string, Changes: Change[], Warnings: string[]}} StackPlan
+ * @typedef {{Name: string, Changes: Change[], Warnings: string[],
+ *   Data?: import('./initial-data.js').Destination[]}} StackPlan
  * @typedef {{plan: StackPlan, apply: () => Promise<void>}} Planned
  */
 
@@ -51,6 +53,7 @@ export function Plan({ plan, children }) {
  */
 export function PlanDialog({ title, submit, plan, onApply, onClose, children }) {
   const [isConfirmed, setIsConfirmed] = useState(false);
+  const [pendingFiles, setPendingFiles] = useState(0);
   const kinds = plan.Changes.filter((change) => change.Action === 'remove').map((change) => change.Kind);
   const removed = [...new Set(kinds)].map((kind) => count(kinds.filter((it) => it === kind).length, kind)).join(', ');
   const [known] = useState(servicesOf(plan.Name).map((service) => service.id));
@@ -62,12 +65,15 @@ export function PlanDialog({ title, submit, plan, onApply, onClose, children }) 
     await onApply();
   };
   return html`<${FormDialog} wide title=${title} submit=${submit} onSubmit=${apply} onClose=${onClose}
-    danger=${kinds.length > 0} disabled=${kinds.length > 0 && !isConfirmed}>
+    danger=${kinds.length > 0} disabled=${(kinds.length > 0 && !isConfirmed) || pendingFiles > 0}>
     ${children}
     <${Plan} plan=${plan}>
       <${Checkbox} label=${`Remove ${removed}`} checked=${isConfirmed} onChange=${setIsConfirmed}
         hint="Volumes are kept. A removed service loses its logs and any files outside its volumes." />
     <//>
+    ${plan.Data && html`<${InitialData} destinations=${plan.Data}
+      onPending=${(change) => setPendingFiles((total) => total + change)} />`}
+    ${pendingFiles > 0 && html`<p class="muted">Upload or clear the chosen files to continue.</p>`}
   <//>`;
 }
 

@@ -9,6 +9,7 @@ import { href } from '../../lib/router.js';
 import { replicas, serviceStatus } from '../../lib/status.js';
 import { Activity, Badge, Card, Empty, html, Links, Notice, Problems, Resource, Survival, Table } from '../../ui.js';
 import { useEffect, useRef, useResource, withCode } from '../../ui.js';
+import { InstalledCard } from '../apps/installed.js';
 import { BackupAge, ReplicationState, Size } from '../storage/cells.js';
 import { displayName, statusOf, volumeKey } from '../storage/model.js';
 import { volumesOf } from './actions.js';
@@ -34,6 +35,7 @@ export function Summary({ name }) {
       It was deployed by <code>docker stack deploy</code> or an earlier release. Choose Edit and add its Compose file
       ${' '}to manage it here, with history and rollback.
     <//>`}
+    <${InstalledCard} name=${name} />
     <${Card} flush title="Services" actions=${isRunning && html`<${Survival} services=${services} />`}>
       <${ServiceTable} services=${services} />
     <//>

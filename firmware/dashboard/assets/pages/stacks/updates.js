@@ -1,4 +1,4 @@
-// The available updates of one stack or of all. Registries are contacted only when the list is opened.
+// The available updates of one stack or of all. Registries and stores are contacted only when the list is opened.
 
 import { get } from '../../lib/api.js';
 import { imageName, sentence } from '../../lib/format.js';
@@ -8,12 +8,13 @@ import { Operations, useOperations } from './operations.js';
 import { CheckpointCard } from './updates/checkpoint.js';
 import { UpdateDialog } from './updates/dialog.js';
 import { UnattendedCard } from './updates/unattended.js';
+import { VersionDialog, VersionNotice } from './updates/version.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
  * @typedef {import('./updates/dialog.js').Selection} Selection
  * @typedef {{Stack: string, Service: string, Image: string, State: string, NewerTag: ?string, MajorTag: ?string,
- *   Notes: string[]}} Row
+ *   Notes: string[], AppVersion?: ?string}} Row
  */
 
 const STATES = {
@@ -55,11 +56,15 @@ function UpdateList({ name, epoch }) {
   const query = { stack: name };
   const updates = useResource((signal) => get('/bramble/stack-updates', { signal, query }), [name, epoch]);
   const [selection, select] = useState(/** @type {Selection | null} */ (null));
+  const [reviewed, review] = useState(/** @type {import('./updates/version.js').Update | null} */ (null));
+  const versions = new Map(updates.data?.filter((it) => it.AppVersion != null).map((it) => [it.Stack, it.AppVersion]));
   /** @type {(rows: Row[], tagOf: (row: Row) => ?string) => void} */
   const choose = (rows, tagOf) => select({
     name: rows[0].Stack,
-    services: rows.map((row) => row.Service),
-    tags: Object.fromEntries(rows.filter(tagOf).map((row) => [row.Service, tagOf(row) ?? ''])),
+    target: {
+      Services: rows.map((row) => row.Service),
+      Tags: Object.fromEntries(rows.filter(tagOf).map((row) => [row.Service, tagOf(row) ?? ''])),
+    },
     isMajor: rows.some((row) => row.MajorTag && row.MajorTag === tagOf(row)),
   });
   /** @type {(row: Row, tag: ?string, label: string) => View} */
@@ -87,11 +92,13 @@ function UpdateList({ name, epoch }) {
     ${name && due?.length > 1 && html`<${Button} changes small kind="primary"
       onClick=${() => choose(due, (row) => row.NewerTag)}>Update all<//>`}`;
   return html`
+    ${[...versions].map(([name, version]) => html`<${VersionNotice} ...${{ name, version }} onReview=${review} />`)}
     <${Card} flush title="Image updates" actions=${actions}
       description="New images for the running tags, and newer tags of the same shape.">
       <${Resource} of=${updates}>${(rows) => html`
         <${Table} label="Images" rows=${rows} rowKey=${(row) => row.Service} columns=${columns}
           empty=${html`<${Empty} icon="layers" title="No stacks yet" />`} />`}<//>
     <//>
+    ${reviewed && html`<${VersionDialog} update=${reviewed} onClose=${() => review(null)} />`}
     ${selection && html`<${UpdateDialog} ...${selection} onClose=${() => select(null)} />`}`;
 }

@@ -2,6 +2,7 @@
 
 import { get, post, url } from '../../../lib/api.js';
 import { bytes, duration, errorText } from '../../../lib/format.js';
+import { afterTyping } from '../../../lib/hooks.js';
 import { clusterZone, initialZone, servicesOf } from '../../../lib/live.js';
 import { protection, protectionOf } from '../../../lib/protection.js';
 import {
@@ -20,8 +21,6 @@ import { protect } from './runs.js';
  *   What is null or absent stays as it was.
  */
 
-/** A plan measures the data, so it waits for a pause in typing. */
-const TYPING_DELAY = 500;
 const TURNED_OFF = 'it is turned off';
 const TREATMENTS = [
   { value: 'include', label: 'Protect it' },
@@ -119,7 +118,8 @@ async function ownSchedule(name) {
 function usePlan(name, request) {
   const shown = useRef(/** @type {Plan | undefined} */ (undefined));
   const resource = useResource(async (signal) => {
-    if (shown.current) await new Promise((resolve) => setTimeout(resolve, TYPING_DELAY));
+    // A plan measures the data.
+    if (shown.current) await afterTyping();
     return post(url`/bramble/stacks/${name}/protection-plan`, request, { signal });
   }, [JSON.stringify(request)]);
   shown.current = resource.data ?? shown.current;

@@ -2,13 +2,15 @@
 
 import { post, url } from '../../../lib/api.js';
 import { bytes, errorText, imageName, shortId } from '../../../lib/format.js';
+import { afterTyping } from '../../../lib/hooks.js';
 import { Checkbox, Facts, FormDialog, html, Notice, Resource, TextField, useResource, useState } from '../../../ui.js';
 import { operationStarted } from '../operations.js';
 import { dismissRollout } from '../progress.js';
 
 /**
  * @typedef {import('../../../lib/types.js').View} View
- * @typedef {{name: string, services: string[], tags: Record<string, string>, isMajor: boolean}} Selection
+ * @typedef {{Services?: string[], Tags?: Record<string, string>, App?: object}} Target
+ * @typedef {{name: string, target: ?Target, isMajor?: boolean}} Selection There is no target while answers are missing.
  * @typedef {{Name: string, Node: string, Bytes: number, Excluded: string[], NeedsChoice: boolean}} Volume
  * @typedef {{IsRolling: boolean, Volumes: Volume[], AsksBecause: ?string, Obstacle: ?string, Warnings: string[]}} Trial
  * @typedef {{Images: {Service: string, Old: string, New: string}[], Trial: ?Trial, MountChanges: string[],
@@ -16,18 +18,21 @@ import { dismissRollout } from '../progress.js';
  */
 
 /** @type {(image: string) => string} */
-const describe = (image) => `${imageName(image)} (${shortId(image.split('@')[1] ?? 'no digest')})`;
+const describe = (image) => (image ? `${imageName(image)} (${shortId(image.split('@')[1] ?? 'no digest')})` : 'none');
 
-/** @type {(props: Selection & {onClose: () => void}) => View} */
-export function UpdateDialog({ name, services, tags, isMajor, onClose }) {
+/** @type {(props: Selection & {onClose: () => void, children?: View}) => View} */
+export function UpdateDialog({ name, target, isMajor, onClose, children }) {
   const [choices, setChoices] = useState(/** @type {Record<string, boolean>} */ ({}));
   const [monitor, setMonitor] = useState('30');
   const [isManual, setManual] = useState(false);
   const [isAllowed, setAllowed] = useState(false);
   /** @type {(isIncluded: boolean) => string[]} */
   const chosen = (isIncluded) => Object.keys(choices).filter((volume) => choices[volume] === isIncluded);
-  const request = { Services: services, Tags: tags, Options: { Include: chosen(true), Exclude: chosen(false) } };
-  const plan = useResource((signal) => post(url`/bramble/stacks/${name}/trial-plan`, request, { signal }), [choices]);
+  const request = { ...target, Options: { Include: chosen(true), Exclude: chosen(false) } };
+  const plan = useResource(async (signal) => {
+    if (target?.App) await afterTyping();
+    return target && post(url`/bramble/stacks/${name}/trial-plan`, request, { signal });
+  }, [JSON.stringify(request)]);
   /** @type {() => Promise<void>} */
   const start = async () => {
     const large = plan.data.Trial.Volumes.filter((volume) => volume.NeedsChoice).map((volume) => volume.Name);
@@ -63,7 +68,8 @@ export function UpdateDialog({ name, services, tags, isMajor, onClose }) {
   const isReady = plan.data?.Trial && !plan.data.Trial.Obstacle && (isAllowed || plan.data.MountChanges.length === 0);
   return html`<${FormDialog} wide title=${`Update ${name}`} submit="Update" disabled=${!isReady} onSubmit=${start}
     onClose=${onClose}>
-    <${Resource} of=${plan}>${content}<//>
+    ${children}
+    ${target ? html`<${Resource} of=${plan}>${content}<//>` : html`<p>Answer what is required to see the plan.</p>`}
   <//>`;
 }
 
