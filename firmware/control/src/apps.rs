@@ -4,7 +4,6 @@
 //! stack, and needs its store only to find a new version.
 
 pub mod browse;
-pub mod cache;
 mod facts;
 pub mod icon;
 pub mod install;
@@ -12,4 +11,3 @@ pub mod installed;
 mod questions;
 pub(crate) mod retained;
 pub mod sources;
-mod store;

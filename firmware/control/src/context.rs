@@ -9,7 +9,7 @@ use bramble_storage::{backup::BackupState, disks::Disks, mirror::Mirrors};
 use tokio::sync::watch;
 
 use crate::{
-    apps::cache::StoreCache,
+    app_stores::StoreCache,
     cluster::Cluster,
     exec::record::Execs,
     live_view::viewers::Live,

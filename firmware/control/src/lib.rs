@@ -16,6 +16,7 @@
 
 pub mod acme;
 pub mod admin;
+pub mod app_stores;
 pub mod apps;
 pub mod backups;
 pub mod certificate;

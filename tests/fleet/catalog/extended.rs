@@ -74,6 +74,12 @@ fn each_conversion_rule_yields_a_running_application() {
     assert!(project.run(&format!("{INSTALL} notes --dry-run")).contains("notes-3_app"));
     project.refused(&format!("{INSTALL} notes --name notes"), "new passwords would not open");
     project.run(&format!("{INSTALL} notes --name notes --set '{password}'"));
+
+    store.publish("user", &entry("volumes: ['/DATA/AppData/$AppID/other:/srv']"));
+    project.run("bramble stack rm user notes");
+    assert_eq!(project.run("bramble app passwords notes"), password);
+    assert!(project.run(&format!("{INSTALL} user 2>&1")).contains("keeps the removed version"));
+    project.run("bramble exec user_app ls /data/file");
 }
 
 #[test]

@@ -11,11 +11,11 @@ use bramble_cluster::ClusterState;
 use futures_util::future::join_all;
 use hyper::StatusCode;
 
-use super::{
-    sources,
-    store::{Store, unusable},
+use super::sources;
+use crate::{
+    Control, ControlError,
+    app_stores::{Store, unusable},
 };
-use crate::{Control, ControlError};
 
 /// Which entries to list.
 #[derive(Debug, Default)]

@@ -3,8 +3,8 @@
 use bramble_catalog::Listing;
 use bramble_cluster::limits::CONFIG_BYTES;
 
-use super::{retained, sources, store::Store};
-use crate::{Control, ControlError};
+use super::{retained, sources};
+use crate::{Control, ControlError, app_stores::Store};
 
 /// An image. An SVG file can contain script, so it must not be served as a document.
 #[derive(Debug)]

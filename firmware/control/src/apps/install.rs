@@ -7,7 +7,9 @@ use bramble_api_types::{
     protection::ProtectRequest,
     stack::{Base, StackSources},
 };
-use bramble_catalog::{self as catalog, Answers, Conversion, Facts, Questions, Setting};
+use bramble_catalog::{
+    self as catalog, Answers, Conversion, ConvertError, Facts, Questions, Setting,
+};
 use bramble_cluster::{ClusterState, Feature, STACK_LABEL};
 use futures_util::FutureExt;
 use tokio::time::timeout;
@@ -132,7 +134,8 @@ impl Draft {
         let (mut conversion, reused) = match leftovers {
             Leftovers::Nothing => (catalog::install(entry, stack, origin, answers, facts)?, None),
             Leftovers::Known(files) => (
-                catalog::reinstall(entry, stack, origin, files, answers, facts)?,
+                catalog::reinstall(entry, stack, origin, files, answers, facts)
+                    .or_else(|error| earlier_version(error, files))?,
                 Some("data, passwords and settings"),
             ),
             Leftovers::Unknown => {
@@ -199,6 +202,15 @@ impl Draft {
         }
         Ok(Installation { passwords, ..result })
     }
+}
+
+/// Returns to the removed version if the current one could not use its data.
+fn earlier_version(error: ConvertError, files: &StackSources) -> Result<Conversion, ConvertError> {
+    if !matches!(error, ConvertError::OrphanedData { .. } | ConvertError::DatabaseVersion { .. }) {
+        return Err(error);
+    }
+    let note = format!("keeps the removed version, without your new choices, because {error}");
+    Ok(Conversion { sources: files.clone(), notes: vec![note], ..Conversion::default() })
 }
 
 /// A default name returns to the data of the same application, and avoids any other.

@@ -25,9 +25,15 @@ pub fn list(control: &Control) -> Vec<InstalledApp> {
     stacks.into_iter().filter_map(listed).collect()
 }
 
-/// The passwords in an application's stored files.
+/// The passwords in an application's stored files, also after it was removed.
 pub fn passwords(control: &Control, stack: &str) -> Result<BTreeMap<String, String>, ControlError> {
-    Ok(catalog::passwords(&current(control, stack)?.0))
+    let sources = match current(control, stack) {
+        Err(error @ ControlError::NotFound { .. }) => {
+            retained::any_files(&control.cluster.state(), stack).ok_or(error)?
+        }
+        found => found?.0,
+    };
+    Ok(catalog::passwords(&sources))
 }
 
 /// Compares a stack with its store's entry; `None` if it did not come from a store.

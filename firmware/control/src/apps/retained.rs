@@ -42,10 +42,15 @@ pub(super) fn files(
     source: &str,
     id: &str,
 ) -> Option<StackSources> {
-    let secret = state.document_by_name(DocumentKind::Secret, &files_name(stack))?;
-    let sources = serde_json::from_slice(&secret.spec.content).ok()?;
+    let sources = any_files(state, stack)?;
     let origin = bramble_catalog::origin(&sources)?;
     (origin.source == source && origin.id == id).then_some(sources)
+}
+
+/// The files of a removed stack, whichever entry it came from.
+pub(super) fn any_files(state: &ClusterState, stack: &str) -> Option<StackSources> {
+    let secret = state.document_by_name(DocumentKind::Secret, &files_name(stack))?;
+    serde_json::from_slice(&secret.spec.content).ok()
 }
 
 /// Removes those files once the stack exists again.

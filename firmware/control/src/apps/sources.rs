@@ -8,8 +8,7 @@ use bramble_cluster::{
     settings::{APP_SOURCES, AppSource},
 };
 
-use super::store::Store;
-use crate::{Control, ControlError, settings};
+use crate::{Control, ControlError, app_stores::Store, settings};
 
 /// The name, title, GitHub repository and licence of each default store.
 const DEFAULTS: [[&str; 4]; 2] = [

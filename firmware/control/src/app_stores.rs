@@ -1,4 +1,6 @@
-//! Keeps a store's index in memory for a few minutes after it was requested.
+//! Keeps an application store's index in memory for a few minutes after it was requested.
+
+mod store;
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
@@ -9,7 +11,7 @@ use futures_util::{
 };
 use tokio::{sync::Mutex, time::sleep};
 
-use super::store::Store;
+pub(crate) use self::store::{Store, unusable};
 use crate::ControlError;
 
 const LIFETIME: Duration = Duration::from_secs(600);
@@ -29,7 +31,7 @@ struct Slot {
 
 impl StoreCache {
     /// The store at a URL. `refreshes` reads it again, unless that is already in progress.
-    pub(super) async fn get(
+    pub(crate) async fn get(
         &self,
         connector: &Connector,
         url: &str,

@@ -22,9 +22,9 @@ const DOWNLOADS: usize = 16;
 
 /// A store whose index has been read.
 #[derive(Debug)]
-pub(super) struct Store {
-    pub(super) index: Index,
-    pub(super) credit: Credit,
+pub(crate) struct Store {
+    pub(crate) index: Index,
+    pub(crate) credit: Credit,
     /// The URL of the index's directory. The index's own `base_url` is not trusted.
     directory: String,
     client: Client,
@@ -32,7 +32,7 @@ pub(super) struct Store {
 }
 
 impl Store {
-    pub(super) async fn load(connector: Connector, url: &str) -> Result<Self, ControlError> {
+    pub(crate) async fn load(connector: Connector, url: &str) -> Result<Self, ControlError> {
         let (directory, file) = url.rsplit_once('/').unwrap_or((url, ""));
         let store = Self {
             index: Index::default(),
@@ -50,7 +50,7 @@ impl Store {
         Ok(Self { index, credit, ..store })
     }
 
-    pub(super) fn listing(&self, id: &str) -> Result<&Listing, ControlError> {
+    pub(crate) fn listing(&self, id: &str) -> Result<&Listing, ControlError> {
         self.index.listings.iter().find(|listing| listing.id == id).ok_or_else(|| {
             match self.index.hidden.iter().find(|(hidden, _)| hidden == id) {
                 Some((_, cause)) => unusable(id, cause),
@@ -60,7 +60,7 @@ impl Store {
     }
 
     /// Reads the current version of an entry. It can be installed without its description.
-    pub(super) async fn entry(&self, listing: &Listing) -> Result<(Entry, Details), ControlError> {
+    pub(crate) async fn entry(&self, listing: &Listing) -> Result<(Entry, Details), ControlError> {
         let details = async {
             let path = Some(&listing.meta_path).filter(|path| !path.is_empty())?;
             read_details(&self.read(path, ENTRY_BYTES).await.ok()?).ok()
@@ -74,7 +74,7 @@ impl Store {
     }
 
     /// Downloads a file of at most `limit` bytes.
-    pub(super) async fn read(&self, path: &str, limit: usize) -> Result<Bytes, ControlError> {
+    pub(crate) async fn read(&self, path: &str, limit: usize) -> Result<Bytes, ControlError> {
         let url = format!("{}/{path}", self.directory);
         let download = async {
             let _permit = self.downloads.acquire().await;
@@ -94,7 +94,7 @@ impl Store {
 }
 
 /// The error for an entry that cannot be used in this cluster.
-pub(super) fn unusable(id: &str, cause: &str) -> ControlError {
+pub(crate) fn unusable(id: &str, cause: &str) -> ControlError {
     let message = format!("cannot use the store's entry {id}: {cause}");
     ControlError::Refused { status: StatusCode::UNPROCESSABLE_ENTITY, message }
 }
