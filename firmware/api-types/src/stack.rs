@@ -6,8 +6,8 @@ use bramble_cluster::{DocumentKind, StackOwner};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ErrorDetail, document::DocumentSpec, mount::Mount, network::NewNetwork, service::ServiceSpec,
-    volume::NewVolume,
+    ErrorDetail, document::DocumentSpec, initial_data::DataVolume, mount::Mount,
+    network::NewNetwork, service::ServiceSpec, volume::NewVolume,
 };
 
 /// The body of `POST /bramble/stacks/{name}`.
@@ -256,6 +256,9 @@ pub struct StackPlan {
     pub name: String,
     /// One entry for each object that changes.
     pub changes: Vec<Change>,
+    /// In the dry run of a new stack: its volumes, to which data can be supplied first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub data: Vec<DataVolume>,
     /// Warnings for the user.
     pub warnings: Vec<String>,
 }

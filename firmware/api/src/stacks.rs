@@ -13,6 +13,7 @@ use axum::{
     routing::{get, post},
 };
 use bramble_api_types::{
+    initial_data::{DataPlan, DataRequest},
     stack::{
         Accepted, Base, ImageUpdate, Layout, LayoutRequest, ListedStack, Revision, StackPlan,
         StackSources, StackSpec,
@@ -58,6 +59,7 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/stacks/{name}/start", post(set_stopped::<false>))
         .change("/bramble/stacks/{name}/restart", post(restart))
         .read("/bramble/stacks/{name}/layout", post(plan_layout))
+        .read("/bramble/stacks/{name}/data-plan", post(plan_data))
         .read("/bramble/stacks/{name}/skipped-files", get(skipped_files))
         .change("/bramble/stacks/{name}/spec", get(spec))
         .change("/bramble/stacks/{name}/rollback-plan", get(preview_rollback))
@@ -233,6 +235,14 @@ async fn plan_layout(
         request.paths.values_mut().for_each(|path| path.files.clear());
     }
     Json(layout::plan(&control, stack, request, credentials::of_request(&headers)).await)
+}
+
+async fn plan_data(
+    State(control): State<Arc<Control>>,
+    Path(stack): Path<String>,
+    JsonBody(request): JsonBody<DataRequest>,
+) -> Result<Json<DataPlan>, ApiError> {
+    Ok(Json(stacks::initial_data::plan(&control, &stack, &request).await?))
 }
 
 async fn skipped_files(

@@ -11,9 +11,10 @@ use axum::{
     extract::{Path, State},
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Response},
-    routing::{delete, get, post},
+    routing::{delete, get, post, put},
 };
 use bramble_api_types::{
+    initial_data::SuppliedData,
     submitted::Submitted,
     volume::{ListedVolume, NewVolume, Volume, VolumeList, VolumesPruned},
 };
@@ -33,6 +34,7 @@ use bramble_control::{
     },
 };
 use bramble_images::Compression;
+use bramble_storage::initial_data::InitialData;
 
 use crate::{
     body::JsonBody,
@@ -62,6 +64,7 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/volumes/{name}", delete(remove))
         .change("/bramble/volumes/{name}/move", post(migrate))
         .change("/bramble/volumes/{name}/arrival", post(receive).delete(withdraw))
+        .change("/bramble/volumes/{name}/initial-data", put(supply))
         // Reading files needs write access, because volumes hold keys and databases.
         .change("/bramble/volumes/{name}/archive", get(copy_out).put(files::copy_in))
         .and_on(Target::Leader)
@@ -160,6 +163,27 @@ async fn receive(
     body: Body,
 ) -> Result<Json<Received>, ApiError> {
     Ok(Json(transport::receive(&control, &name, reader(body)).await?))
+}
+
+/// `PUT /bramble/volumes/{name}/initial-data[?labels=JSON][&strip=1][&archive=1][&listing=][&origin=]`
+async fn supply(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    parameters: Parameters,
+    body: Body,
+) -> Result<Json<SuppliedData>, ApiError> {
+    let invalid =
+        |key, expected| ControlError::BadRequest(format!("invalid {key}: expected {expected}"));
+    let labels = serde_json::from_str(parameters.get("labels").unwrap_or("{}"));
+    let listing = parameters.get("listing").map(|text| u128::from_str_radix(text, 16));
+    let data = InitialData {
+        labels: labels.map_err(|_| invalid("labels", "a JSON object of strings"))?,
+        is_archive: parameters.flag("archive"),
+        strips: parameters.flag("strip"),
+        listing: listing.transpose().map_err(|_| invalid("listing", "a hexadecimal checksum"))?,
+    };
+    let request = (data, parameters.text("origin"));
+    Ok(Json(volumes::initial_data::receive(&control, &name, request, reader(body)).await?))
 }
 
 async fn withdraw(

@@ -7,10 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_api_types::stack::SentFiles;
+use bramble_api_types::{initial_data::SUPPLIED_LABEL, stack::SentFiles};
 use bramble_cluster::{Labels, NodeId, NodeState, TaskId, has_shared_options};
 use bramble_compose::deploy::inode_identity;
-use bramble_containers::{Layout, Unwritable, footprint, host_path};
+use bramble_containers::{Layout, Unwritable, Volume, footprint, host_path};
 use futures_util::future::join_all;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -79,6 +79,8 @@ pub struct FoundVolume {
     pub leftovers: String,
     /// Whether it is known to have no files.
     pub is_empty: bool,
+    /// Whether it has supplied data that no container has used.
+    pub is_supplied: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -165,6 +167,7 @@ pub async fn report(control: &Control, query: Query) -> Report {
         }
         let (skipped, leftovers) = keeper.undelivered_files(&volume.name).await;
         let (skipped, leftovers) = (summary(&skipped), summary(&leftovers));
+        let is_supplied = is_supplied(control, &volume).await;
         let (name, labels, options, path) =
             (volume.name, volume.labels, volume.options, volume.path);
         if query.measured.contains(&name) && !has_shared_options(&options) {
@@ -174,7 +177,15 @@ pub async fn report(control: &Control, query: Query) -> Report {
         // The directory of a disk or share is empty while it is not mounted.
         let is_empty = options.is_empty()
             && bramble_threads::blocking(move || is_empty_directory(&path)).await;
-        volumes.push(FoundVolume { name, labels, options, skipped, leftovers, is_empty });
+        volumes.push(FoundVolume {
+            name,
+            labels,
+            options,
+            skipped,
+            leftovers,
+            is_empty,
+            is_supplied,
+        });
     }
     let layout = keeper.layout().clone();
     let free = control.images.free_bytes().unwrap_or_default();
@@ -193,6 +204,13 @@ pub async fn report(control: &Control, query: Query) -> Report {
         }
     })
     .await
+}
+
+/// See [`FoundVolume::is_supplied`]. A move also makes an unused copy, but with a later epoch.
+pub(crate) async fn is_supplied(control: &Control, volume: &Volume) -> bool {
+    volume.is_unused_copy
+        && volume.labels.contains_key(SUPPLIED_LABEL)
+        && control.engine.volumes().identity(&volume.name).await.is_ok_and(|it| it.epoch == 0)
 }
 
 fn measure(locations: BTreeMap<String, PathBuf>) -> BTreeMap<String, (u64, bool)> {

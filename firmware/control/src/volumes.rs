@@ -2,6 +2,7 @@
 
 pub mod catalog;
 pub mod files;
+pub mod initial_data;
 pub mod listing;
 pub mod migration;
 mod primary;

@@ -6,13 +6,14 @@
 mod incremental;
 mod members;
 mod pack;
+mod summary;
 mod unpack;
 mod walk;
 
 use std::{
     io::{self, Read, Write},
     os::fd::OwnedFd,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use rustix::{
@@ -23,6 +24,7 @@ use rustix::{
 pub use self::{
     incremental::TrackedFiles,
     members::{Member, Selection},
+    summary::TreeSummary,
     unpack::Unpacking,
 };
 use super::{
@@ -42,6 +44,8 @@ pub struct Files {
     is_incremental: bool,
     /// Whether archives leave out the checkpoints of updates.
     hides_checkpoints: bool,
+    /// The names in an archive of the directories whose contents it leaves out.
+    emptied: Vec<Vec<u8>>,
 }
 
 /// A file's metadata.
@@ -117,6 +121,7 @@ impl Files {
             is_volume: false,
             is_incremental: false,
             hides_checkpoints: false,
+            emptied: Vec::new(),
         }
     }
 
@@ -143,6 +148,13 @@ impl Files {
     #[must_use]
     pub fn with_checkpoints(self) -> Self {
         Self { hides_checkpoints: false, ..self }
+    }
+
+    /// Makes archives of `/.` leave out the contents of these relative paths.
+    #[must_use]
+    pub fn without_contents_of(self, directories: &[PathBuf]) -> Self {
+        let name = |path: &PathBuf| [b"./", path.as_os_str().as_encoded_bytes()].concat();
+        Self { emptied: directories.iter().map(name).collect(), ..self }
     }
 
     /// Returns a file's metadata. A final symbolic link is followed only with a trailing slash.

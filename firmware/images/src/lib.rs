@@ -101,7 +101,9 @@ pub use differences::{Difference, DifferenceKind};
 pub use draft::{Change, ConfigJson, Draft, NewLayer};
 pub use exchange::{BoardSource, ServeError};
 pub use fetch::FetchError;
-pub use files::{FileInfo, Files, FilesError, Member, Selection, TrackedFiles, Unpacking};
+pub use files::{
+    FileInfo, Files, FilesError, Member, Selection, TrackedFiles, TreeSummary, Unpacking,
+};
 pub use import::LoadError;
 pub use index::{IndexError, StoredImage};
 pub use limits::{Limits, OverLimit};

@@ -4,6 +4,7 @@
 pub mod changes;
 pub mod edits;
 pub mod handover;
+pub mod initial_node;
 pub(crate) mod location;
 mod migration;
 pub mod mirror;

@@ -48,5 +48,6 @@ pub use repository::{Deposit, Inventory, MANIFEST_BYTES, StackFile, StoredBackup
 pub use restore::{Checkpoint, CheckpointSpace, Growth, Loader, RestoreInput, StagedVolume};
 pub use source::series_of;
 pub use spool::SpoolReader;
+pub(crate) use spool::has_space;
 pub use state::BackupState;
 pub use turns::{Turn, Turns};

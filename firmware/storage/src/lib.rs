@@ -11,6 +11,7 @@
 pub mod backup;
 pub mod disks;
 pub mod files;
+pub mod initial_data;
 pub mod mirror;
 pub mod transfer;
 

@@ -87,7 +87,7 @@ pub(super) fn walk(
         };
         let visit =
             Visit { ancestors: &levels, directory: None, parent, own_name, name: &name, stat };
-        let below = visit.enter(limits, visitor)?;
+        let below = visit.enter(limits, visitor)?.filter(|_| !files.emptied.contains(&name));
         let below = below.filter(|below| stat.st_dev == level.stat.st_dev || below.stores_files());
         if below.is_some() && levels.len() >= limits.depth {
             let reason = format!("is deeper than {} directories", limits.depth);

@@ -3,6 +3,7 @@ mod changes;
 mod colocation;
 mod disks;
 mod handover;
+mod initial_node;
 mod offsite;
 mod replication;
 

@@ -137,8 +137,9 @@ impl Backups {
         let here = map.volumes.values().filter(|it| it.node == node && it.copy.name == name);
         let volume = here.max_by_key(|it| it.state == VolumeState::Ready).ok_or_else(|| {
             BackupError::NotFound(format!(
-                "{name} is not a tracked bind mount on this node; tracking starts when all nodes \
-                 are updated"
+                "{name} is not a tracked bind mount on this node; a service must have used it, \
+                 with all nodes updated. For a new stack, make it a relative path and use `bramble \
+                 stack deploy --data`"
             ))
         })?;
         if volume.state != VolumeState::Ready {

@@ -91,7 +91,7 @@ pub(super) fn copy_within_reserve(mut data: impl Read, mut file: &File) -> io::R
     Ok(total)
 }
 
-pub(super) fn has_space(file: &File) -> bool {
+pub(crate) fn has_space(file: &File) -> bool {
     let Ok(disk) = fstatvfs(file) else { return true };
     disk.f_bavail.saturating_mul(disk.f_frsize) >= reserve(&disk)
 }

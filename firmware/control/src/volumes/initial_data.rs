@@ -1,0 +1,65 @@
+//! Creates a volume on this node from supplied data. It never replaces data that has been in use.
+
+use std::{fs, io::Read, sync::Arc};
+
+use bramble_api_types::initial_data::{SUPPLIED_LABEL, SuppliedData};
+use bramble_cluster::{Labels, chain};
+use bramble_containers::Volume;
+use bramble_storage::{files::FileError, initial_data::InitialData};
+
+use super::{catalog, emit, files::VolumeFile, primary, users};
+use crate::{Control, ControlError, backups, transfers::on_thread, volume_survey::is_supplied};
+
+/// Stores an upload as the volume `name`. `origin` lets its sender recognize it later.
+pub async fn receive(
+    control: &Arc<Control>,
+    name: &str,
+    (mut data, origin): (InitialData, &str),
+    upload: impl Read + Send + 'static,
+) -> Result<SuppliedData, ControlError> {
+    primary::check_name(control, name)?;
+    control.cluster.state().check_volume_unlocked(name)?;
+    let arriving = control.engine.keeper().begin_migration(name).await;
+    let arriving = arriving.map_err(|error| ControlError::Conflict(chain(&error)))?;
+    let arriving = arriving
+        .ok_or_else(|| ControlError::BadRequest(format!("invalid volume name `{name}`")))?;
+    if let Some(existing) = control.engine.volumes().find(name).await {
+        require_replaceable(control, &existing).await?;
+        data.labels.extend(existing.labels);
+    }
+    data.labels.insert(SUPPLIED_LABEL.to_owned(), origin.to_owned());
+    let now = (control.cluster.now)();
+    let written = on_thread(move || -> Result<_, FileError> {
+        let supplied = data.write(&arriving, upload)?;
+        if let Some(identity) = arriving.existing()? {
+            arriving.identify(identity)?;
+        }
+        Ok(arriving.finish(data.labels, Labels::new(), now).map(|()| supplied))
+    });
+    let subject = VolumeFile { volume: name.to_owned(), path: "the data".to_owned() };
+    let finished = written.await?.map_err(|error| subject.error("store", error))?;
+    let supplied = finished.map_err(|error| ControlError::internal(&error))?;
+    emit(control, "create", name);
+    // A deployment may follow at once. A cluster that tracks no volumes yet asks every node first.
+    if control.node.network_map().survey.is_some() {
+        backups::local(control).wait_until_recorded(name).await?;
+    }
+    Ok(supplied)
+}
+
+async fn require_replaceable(control: &Control, volume: &Volume) -> Result<(), ControlError> {
+    let (name, path) = (&volume.name, volume.path.clone());
+    let is_empty = move || fs::read_dir(path).is_ok_and(|mut it| it.next().is_none());
+    let record = catalog::record_of(control, name).await;
+    let is_plain = volume.options.is_empty()
+        && record.is_none_or(|it| it.replication.is_none() && it.migration.is_none());
+    if is_plain
+        && !users(control).await.contains_key(name)
+        && (is_supplied(control, volume).await || bramble_threads::blocking(is_empty).await)
+    {
+        return Ok(());
+    }
+    Err(ControlError::Conflict(format!(
+        "volume {name} is in use or has data: replace its files with `bramble volume restore`"
+    )))
+}

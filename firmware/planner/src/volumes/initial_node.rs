@@ -1,0 +1,53 @@
+//! The node that receives a stack's data before its first deployment.
+//!
+//! One node gets all of it, so that no service finds its volumes on different nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bramble_cluster::{Availability, ClusterState, Node, NodeId, NodeState, ServiceSpec};
+
+use crate::scheduler::filter::meets;
+
+/// What the choice depends on besides the cluster's state.
+#[derive(Debug, Default)]
+pub struct Criteria<'a> {
+    /// The stack's services.
+    pub services: &'a [ServiceSpec],
+    /// The free bytes of the nodes that responded.
+    pub free: BTreeMap<NodeId, u64>,
+    /// The nodes that already have one of the stack's volumes.
+    pub holders: BTreeSet<NodeId>,
+    /// The CPU architecture that wrote the data, if it is known.
+    pub architecture: &'a str,
+    /// The user's choice.
+    pub chosen: Option<NodeId>,
+}
+
+/// Chooses a node on which every service with data can run.
+///
+/// # Errors
+/// If there is none, or the user has chosen another.
+pub fn choose<'a>(state: &'a ClusterState, criteria: &Criteria<'_>) -> Result<&'a Node, String> {
+    let Criteria { services, free, holders, architecture, chosen } = criteria;
+    let suitable = state.task_nodes().filter(|node| {
+        let mut tasks = services.iter().map(|it| &it.task).filter(|task| task.writes_data());
+        chosen.is_none_or(|id| id == node.id)
+            && node.status.state == NodeState::Ready
+            && node.spec.availability == Availability::Active
+            && node.has_disk()
+            && free.contains_key(&node.id)
+            && tasks.all(|task| meets(node, task) && state.unmounted_disk(node, task).is_none())
+    });
+    let best = suitable.max_by_key(|node| {
+        let is_native = node.description.platform.architecture == *architecture;
+        (holders.contains(&node.id), is_native, free.get(&node.id))
+    });
+    let demand = "the constraints and disks of all services with data";
+    match (best, chosen) {
+        (Some(node), _) => Ok(node),
+        (None, Some(id)) => {
+            Err(format!("node {} is not active or does not suit {demand}", state.hostname(*id)))
+        }
+        (None, None) => Err(format!("no active node suits {demand}")),
+    }
+}
