@@ -11,10 +11,10 @@ const VERSION: &str = "bramble exec shop_app cat /version";
 const REPOSITORY: &str = "127.0.0.1:5001/app";
 
 /// Debian's registry on node 1.
-struct Registry(Child);
+pub(crate) struct Registry(Child);
 
 impl Registry {
-    fn start(project: &Project) -> Self {
+    pub(crate) fn start(project: &Project) -> Self {
         let config =
             registry::configure(&project.lab.folder().join("project/base"), "127.0.0.1:5001", "");
         let mut server = project.lab.on_board(1, "docker-registry");

@@ -51,11 +51,20 @@ pub struct Model {
     /// Warnings, such as unknown keys and unset variables.
     pub warnings: Vec<String>,
     /// See [`crate::stack::Stack::relative_paths`].
-    pub(crate) relative_paths: BTreeMap<String, String>,
+    pub relative_paths: BTreeMap<String, String>,
+    /// The variables that were replaced with an empty string.
+    pub unset_variables: Vec<String>,
     /// Source locations.
     pub(crate) origins: Origins,
     /// The variables, including those from files.
     pub(crate) environment: Environment,
+}
+
+impl Model {
+    /// The variables, including those from files.
+    pub const fn variables(&self) -> &Environment {
+        &self.environment
+    }
 }
 
 /// Loads Compose files.
@@ -125,6 +134,7 @@ fn settle(
         json,
         warnings,
         relative_paths,
+        unset_variables: loading.missing.into_iter().collect(),
         environment: loading.environment,
         ..Model::default()
     })

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io::IsTerminal,
+    io::{IsTerminal, Write},
     time::{Duration, Instant},
 };
 
@@ -90,11 +90,11 @@ pub(in crate::command) async fn wait_for_all(
     let bars = MultiProgress::with_draw_target(target);
     let mut ways: Vec<Way> = ids.iter().map(|id| Way::new(id, &bars)).collect();
     let say = |line: String| {
+        // A terminal that is gone is no reason to stop.
         if is_shown {
-            // A terminal that is gone is no reason to stop.
             let _ = bars.println(line);
         } else if !is_quiet {
-            eprintln!("{line}");
+            let _ = writeln!(std::io::stderr(), "{line}");
         }
     };
     loop {

@@ -69,7 +69,23 @@ impl Sources {
         Ok(load(&self.request("", disk)?, disk)?)
     }
 
-    fn request(&self, name: &str, disk: &Disk) -> Result<Request> {
+    #[cfg(target_os = "linux")]
+    pub(super) const fn has_files(&self) -> bool {
+        !self.files.is_empty()
+    }
+
+    /// Uses these Compose files and files of variables, unless the user has named others.
+    #[cfg(target_os = "linux")]
+    pub(super) fn with_defaults(&self, files: Vec<PathBuf>, env_files: Vec<PathBuf>) -> Self {
+        let or = |own: &[PathBuf], default| if own.is_empty() { default } else { own.to_vec() };
+        Self {
+            files: or(&self.files, files),
+            env_files: or(&self.env_files, env_files),
+            profiles: self.profiles.clone(),
+        }
+    }
+
+    pub(super) fn request(&self, name: &str, disk: &Disk) -> Result<Request> {
         let here = std::env::current_dir().context("cannot determine the current directory")?;
         let variables =
             std::env::vars_os().map(|(name, it)| (name.into_string(), it.into_string()));
