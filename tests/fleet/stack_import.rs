@@ -11,7 +11,7 @@ const COMPOSE: &str = "
 services:
   app:
     image: busybox
-    volumes: [./etc-dnsmasq.d:/conf, named:/named, /anonymous, ./app.db:/app.db]
+    volumes: [./etc-dnsmasq.d:/conf, named:/named, /anonymous, ./app.db:/app.db, ./app.ini:/app.ini]
 volumes: {named: }
 ";
 const CURL: &str = "curl -s --noproxy '*' --unix-socket ${DOCKER_HOST#unix://}";
@@ -21,7 +21,10 @@ fn supplied_data_is_there_at_the_first_start_and_never_replaces_used_data() {
     let mut project = Project::new(2);
     project.node = 2;
     project.write("shop/compose.yaml", COMPOSE);
-    project.write("request", &json!({"Compose": COMPOSE, "Files": {"app.db": ""}}).to_string());
+    project.write(
+        "request",
+        &json!({"Compose": COMPOSE, "Files": {"app.db": "", "app.ini": ""}}).to_string(),
+    );
     project.run(
         "set -e; touch shop/app.db; mkdir old; echo row > old/file; chown -R 70:71 old; chmod 750 old
          tar -czf contents.tgz -C old .; tar -cf whole.tar old; head -c 1100 whole.tar > cut.tar
@@ -51,14 +54,16 @@ fn supplied_data_is_there_at_the_first_start_and_never_replaces_used_data() {
     ] {
         assert_eq!(upload("/named", file, more), status, "{file}{more}");
     }
-    let deploy = "bramble stack deploy -c shop --data app:/conf=contents.tgz";
+    let deploy =
+        "bramble stack deploy -c shop --data app:/conf=contents.tgz --data app:/app.ini=old/file";
     project.refused(&format!("{deploy} --data app:/typo=old"), "app:/anonymous");
-    project.run(&format!("{deploy} --data app:/anonymous=old"));
+    let output = project.run(&format!("{deploy} --data app:/anonymous=old 2>&1"));
+    assert!(!output.contains("empty"), "{output}");
     project.refused(deploy, "already exists");
     assert_eq!(upload("/named", "whole.tar", ""), "409");
-    let read = "cat /app.db; for it in /conf /named /anonymous; do stat -c %u:%g:%a $it; cat $it/file; done";
+    let read = "cat /app.db /app.ini; for it in /conf /named /anonymous; do stat -c %u:%g:%a $it; cat $it/file; done";
     assert_eq!(
         project.run(&format!("bramble exec shop_app.1 sh -c '{read}'")),
-        format!("row{}", "\n70:71:750\nrow".repeat(3))
+        format!("row\nrow{}", "\n70:71:750\nrow".repeat(3))
     );
 }

@@ -256,6 +256,7 @@ impl Deploy {
         self.auth.store(client, &Vec::from_iter(specs.map(|spec| spec.image.as_str()))).await?;
         let builds = needed_builds(client, &mut wanted, self.build).await;
         build_images(client, (&wanted, disk), &builds, self.prune, self.wait.quiet).await?;
+        data::supply(client, (&wanted, disk), &self.data, self.prune, self.wait.quiet).await?;
         let (ref wanted, images) = prepare(client, wanted, disk).await?;
         warn(&wanted.warnings);
         let existing = existing(client, &wanted.name).await?;
@@ -263,7 +264,6 @@ impl Deploy {
         let checked = check(client, wanted, self.prune, &[]).await?;
         warn(&checked.warnings);
         warn(&preview.remarks);
-        data::supply(client, wanted, &self.data, self.wait.quiet).await?;
         for image in images {
             files::upload(client, image, self.wait.quiet).await?;
         }

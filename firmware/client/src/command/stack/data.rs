@@ -3,13 +3,25 @@
 #[cfg(target_os = "linux")]
 pub(super) mod tree;
 
-use std::{path::PathBuf, str::FromStr};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    str::FromStr,
+};
 
 use anyhow::{Context, Result, ensure};
-use bramble_api_types::initial_data::{DataPlan, DataRequest, DataVolume, SuppliedData};
-use bramble_compose::stack::Stack;
+use bramble_api_types::{
+    ErrorDetail,
+    initial_data::{DataPlan, DataRequest, DataVolume, SuppliedData},
+};
+use bramble_compose::{
+    ComposeError, Files,
+    deploy::{FileData, FileEntry, FileTree, check, prepare},
+    stack::Stack,
+};
 use hyper::Method;
 
+use super::sources::Disk;
 use crate::{
     api::{Client, Query, is_unknown_route, json_body},
     command::{
@@ -26,6 +38,9 @@ pub(super) struct Supply {
     target: String,
     path: PathBuf,
 }
+
+/// The local files, and an empty one in place of each missing file that is supplied.
+struct WithPlaceholders<'a>(&'a Disk, Vec<&'a Path>);
 
 impl FromStr for Supply {
     type Err = &'static str;
@@ -46,16 +61,19 @@ pub(super) async fn plan(client: &Client, stack: &str, request: &DataRequest) ->
     plan.map_err(explain_missing_route)
 }
 
-/// Fills the volumes of a prepared stack. Nothing is sent unless all of them accept data.
+/// Fills the volumes of a stack. Nothing is sent unless it is valid and all of them accept data.
 pub(super) async fn supply(
     client: &Client,
-    stack: &Stack,
+    (stack, disk): (&Stack, &Disk),
     supplies: &[Supply],
+    prune: bool,
     is_quiet: bool,
 ) -> Result<()> {
     if supplies.is_empty() {
         return Ok(());
     }
+    let stack = draft(client, stack, disk, supplies).await?;
+    check(client, &stack, prune, &[]).await?;
     let request = DataRequest { services: stack.services.clone(), ..DataRequest::default() };
     let plan = plan(client, &stack.name, &request).await?;
     let mut volumes = Vec::new();
@@ -81,6 +99,27 @@ pub(super) fn describe(volume: &DataVolume, sent: &SuppliedData) -> String {
     )
 }
 
+/// Lays out a stack before its data exists. Its warnings about empty volumes do not apply.
+async fn draft(client: &Client, stack: &Stack, disk: &Disk, supplies: &[Supply]) -> Result<Stack> {
+    let mut files = WithPlaceholders(disk, Vec::new());
+    loop {
+        let error = match prepare(client, stack.clone(), &files).await {
+            Ok((draft, _)) => return Ok(draft),
+            Err(error) => error,
+        };
+        let is_missing = |path: &String| {
+            error
+                .downcast_ref::<ComposeError>()
+                .is_some_and(|it| it.detail == ErrorDetail::MissingFile(path.clone()))
+        };
+        let mut sources = supplies.iter().filter_map(|supply| supply.source(stack));
+        let missing =
+            sources.find(|source| stack.relative_paths.get(*source).is_some_and(is_missing));
+        let missing = missing.map(Path::new).filter(|path| !files.1.contains(path));
+        files.1.push(missing.ok_or(error)?);
+    }
+}
+
 fn explain_missing_route(error: anyhow::Error) -> anyhow::Error {
     match is_unknown_route(&error) {
         true => anyhow::anyhow!("the cluster runs an earlier release: update all nodes first"),
@@ -88,7 +127,37 @@ fn explain_missing_route(error: anyhow::Error) -> anyhow::Error {
     }
 }
 
+impl Files for WithPlaceholders<'_> {
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        self.0.read(path)
+    }
+}
+
+impl FileTree for WithPlaceholders<'_> {
+    fn entry(&self, path: &Path) -> io::Result<Option<FileEntry>> {
+        if !self.1.contains(&path) {
+            return self.0.entry(path);
+        }
+        Ok(Some(FileEntry {
+            data: FileData::InMemory(Vec::new()),
+            ..FileEntry::implied_directory()
+        }))
+    }
+
+    fn children(&self, path: &Path, limit: usize) -> io::Result<Vec<(String, FileEntry)>> {
+        self.0.children(path, limit)
+    }
+}
+
 impl Supply {
+    /// The source of its mount before the layout.
+    fn source<'a>(&self, stack: &'a Stack) -> Option<&'a str> {
+        let name = format!("{}_{}", stack.name, self.service);
+        let service = stack.services.iter().find(|service| service.name == name)?;
+        let mut mounts = service.task_template.container_spec.mounts.iter();
+        mounts.find(|mount| mount.target == self.target).map(|mount| mount.source.as_str())
+    }
+
     fn failure(&self) -> String {
         format!("cannot supply {} to {}:{}", self.path.display(), self.service, self.target)
     }
