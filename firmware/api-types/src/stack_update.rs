@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     apps::Answers,
-    stack::{DeployRequest, ImageUpdate},
+    stack::{Change, DeployRequest, ImageUpdate},
 };
 
 /// How a new version is tried.
@@ -107,6 +107,8 @@ pub struct UpdateRequest {
 pub struct UpdatePlan {
     /// The images that change, ordered by service.
     pub images: Vec<ImageChange>,
+    /// For a catalogue entry, the changes to the stack's objects.
+    pub changes: Vec<Change>,
     /// The trial; `None` if there is nothing to update.
     pub trial: Option<TrialPlan>,
     /// The paths that may start empty or get other data.

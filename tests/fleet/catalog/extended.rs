@@ -102,7 +102,8 @@ fn a_new_entry_keeps_edits_and_data_and_is_reverted_if_it_fails() {
     store.publish("notes", &second);
     assert_eq!(project.run(offered), "2.0");
     assert_eq!(project.run(&format!("{UPDATE} --images-only")), "Stack notes is up to date");
-    assert!(project.run(UPDATE).contains("Checkpoint:  notes.files"));
+    let plan = project.run(UPDATE);
+    assert!(plan.contains("Checkpoint:  notes.files") && plan.contains("RELEASE"), "{plan}");
     assert_eq!(project.run(&format!("{state} && {offered}")), "two dark kept");
 
     for (old, new, message) in [

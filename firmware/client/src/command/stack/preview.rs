@@ -7,6 +7,7 @@ use clap::Args;
 use crate::command::{
     human::truncated,
     output::{ListFormat, Table, print},
+    printable::printable,
 };
 
 /// Letters of a value that a table shows.
@@ -49,14 +50,15 @@ fn table(changes: &[Change], is_whole: bool) -> Table {
         ("OLD", "Old"),
         ("NEW", "New"),
     ]);
-    let short = |text: &str| truncated(&text.replace('\n', "\\n"), VALUE_WIDTH, is_whole);
+    let short =
+        |text: &str| truncated(&printable(&text.replace('\n', "\\n")), VALUE_WIDTH, is_whole);
     for change in changes {
         let mut row = |field: &str, old: &str, new: &str| {
             table.row([
                 ("Action", change.action.to_string()),
                 ("Kind", change.kind.to_string()),
                 ("Name", change.name.clone()),
-                ("Field", field.to_owned()),
+                ("Field", printable(field)),
                 ("Old", short(old)),
                 ("New", short(new)),
             ]);

@@ -114,6 +114,9 @@ impl Update {
         let Some(trial) = &plan.trial else {
             return self.report(&format!("Stack {name} is up to date\n"));
         };
+        if !self.detach && !plan.changes.is_empty() {
+            print_changes(&plan.changes, &PlanFormat::default())?;
+        }
         self.report(&describe(&plan.images, trial))?;
         warn_once(
             &mut warned,

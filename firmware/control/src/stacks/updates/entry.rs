@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bramble_api_types::{
     apps::Answers,
-    stack::{Base, DeployRequest},
+    stack::{Base, Change, DeployRequest},
 };
 use bramble_compose::{
     deploy::{ContentImage, adopt, deploy_request, existing, prepare, preview},
@@ -20,6 +20,7 @@ use crate::{
 /// What the CLI prepares for `stack update -c`, made from the store's entry on the leader.
 pub(super) struct EntryUpdate {
     pub(super) request: DeployRequest,
+    pub(super) changes: Vec<Change>,
     pub(super) warnings: Vec<String>,
     /// Why the new version may not find or read the data.
     pub(super) risk: Option<String>,
@@ -44,12 +45,13 @@ impl EntryUpdate {
         let deployer = Deployer::new(control, None);
         let (stack, contents) = prepare(&deployer, stack, &files).await?;
         let existing = existing(&deployer, name).await?;
-        let remarks = preview(&deployer, &stack, &existing, true).await?.remarks;
+        let preview = preview(&deployer, &stack, &existing, true).await?;
         let base = Some(Base::Revision(revision));
         Ok(Self {
             request: DeployRequest { base, ..deploy_request(&stack, true, &[]) },
             steps: plan(&stack, &existing, true),
-            warnings: [merged.notes, stack.warnings, remarks].concat(),
+            warnings: [merged.notes, stack.warnings, preview.remarks].concat(),
+            changes: preview.changes,
             risk,
             deployer,
             contents,

@@ -108,6 +108,7 @@ impl<'a> Prepared<'a> {
             plan.warnings.push("the stack gets revisions and the life cycle of `bramble stack deploy`: to keep Swarm's, update it with `docker stack deploy`".to_owned());
         }
         if let Some(entry) = &entry {
+            plan.changes.clone_from(&entry.changes);
             plan.warnings.splice(..0, entry.warnings.clone());
             plan.mount_changes.extend(entry.risk.clone());
         }
