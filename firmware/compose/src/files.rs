@@ -19,7 +19,7 @@ pub trait Files {
 }
 
 /// Reads a text file in UTF-8 or UTF-16.
-pub(crate) fn text(files: &dyn Files, path: &Path) -> io::Result<String> {
+pub fn text(files: &dyn Files, path: &Path) -> io::Result<String> {
     let bytes = files.read(path)?;
     if bytes.len() > BYTES {
         let reason = format!("the file is larger than {BYTES} bytes");

@@ -51,7 +51,8 @@ mod volume;
 mod yaml;
 
 pub use error::ComposeError;
-pub use files::{Environment, Files};
+pub use files::{Environment, Files, text as read_text};
 pub use load::{Model, Request, load};
 pub use project::{default_files, find_files};
-pub use volume::clean as clean_path;
+pub use volume::{clean as clean_path, looks_like_file};
+pub use yaml::read_yaml;

@@ -4,6 +4,37 @@ use std::path::{Component, MAIN_SEPARATOR, Path};
 
 use serde_json::{Map, Value, json};
 
+/// Extensions that are taken to mean a file when the path does not exist.
+const FILE_EXTENSIONS: &[&str] = &[
+    "cfg",
+    "cnf",
+    "conf",
+    "crt",
+    "env",
+    "html",
+    "ini",
+    "json",
+    "key",
+    "pem",
+    "php",
+    "properties",
+    "py",
+    "sh",
+    "sql",
+    "sqlite",
+    "toml",
+    "txt",
+    "xml",
+    "yaml",
+    "yml",
+];
+
+/// Whether a missing path is taken to be a file rather than a directory.
+pub fn looks_like_file(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or(path);
+    name == "Caddyfile" || name.rsplit_once('.').is_some_and(|it| FILE_EXTENSIONS.contains(&it.1))
+}
+
 /// Expands a mount to long syntax.
 pub(crate) fn mount(text: &str) -> Result<Value, String> {
     let mut parts = sections(text);

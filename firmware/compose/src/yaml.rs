@@ -51,6 +51,15 @@ pub(crate) fn read(text: &str) -> Result<Vec<Document>, ComposeError> {
     parse(&crate::indentation::repaired(text), text)
 }
 
+/// Reads a file with one document, without interpolating or normalizing it.
+pub fn read_yaml(text: &str) -> Result<Value, ComposeError> {
+    let mut roots = read(text)?.into_iter().map(|it| it.root).filter(|root| !root.is_null());
+    match (roots.next(), roots.next()) {
+        (Some(root @ Value::Object(_)), None) => Ok(root),
+        _ => Err(ComposeError::new("expected one YAML document with a mapping at the top level")),
+    }
+}
+
 /// Names what text copied from a web page often contains, which the parser reports obscurely.
 fn with_paste_hint(mut error: ComposeError, text: &str) -> ComposeError {
     let hint = |(line, number): (&str, usize)| {

@@ -10,6 +10,7 @@ pub(crate) mod delivery;
 mod device;
 pub(crate) mod disk;
 mod identity;
+pub(crate) mod initial_mode;
 pub(crate) mod relocation;
 pub(crate) mod replacement;
 pub(crate) mod replicated;
@@ -166,6 +167,11 @@ pub(crate) fn ensure(
     let home = volumes.join(name);
     drop(fs::remove_file(home.join(relocation::ARRIVED)));
     let files = data(&volumes, name);
+    let mode = volume.labels.get(initial_mode::DIRECTORY_MODE_LABEL);
+    if let Some(mode) = mode.and_then(|it| initial_mode::parse_directory_mode(it)) {
+        let subpath = volume.labels.get(SUBPATH_LABEL).map_or("", String::as_str);
+        initial_mode::apply(&files, subpath, mode).map_err(fail(name, &files))?;
+    }
     let prepared = match volume.labels.get(SUBPATH_LABEL) {
         Some(subpath) => prepare_subpath(&files, subpath).map(drop),
         None => fill(rootfs, volume, &home, &files),

@@ -12,11 +12,13 @@ use bramble_api_types::stack::{Layout, PathKind};
 use bramble_cluster::{
     CONTENT_LABEL, DIRECTORY_LABEL, FILE_LABEL, Labels, MountKind, SUBPATH_LABEL, ServiceSpec,
 };
+use bramble_compose::looks_like_file;
+use bramble_containers::{DIRECTORY_MODE_LABEL, parse_directory_mode};
 
 use super::{
     adoption::Search,
     facts::{DetailedRefusal, Facts, RelativeMount},
-    paths::{below, file_name, lineage, looks_like_file, volume_name},
+    paths::{below, file_name, lineage, volume_name},
 };
 
 /// A root and the mounts of paths inside it.
@@ -91,6 +93,7 @@ impl<'a> Root<'a> {
         ]);
         let is_file = self.is_file()?;
         labels.extend(is_file.then(|| (FILE_LABEL.to_owned(), file_name(path).to_owned())));
+        labels.extend(self.mode()?.map(|mode| (DIRECTORY_MODE_LABEL.to_owned(), mode.clone())));
         let subpath = |it: &RelativeMount<'_>| match is_file {
             true => file_name(path).to_owned(),
             false => below(path, &it.local.relative).unwrap_or_default().to_owned(),
@@ -122,6 +125,17 @@ impl<'a> Root<'a> {
             (source_of(it.mount), MountKind::Volume { name, labels, is_not_filled: true, options })
         };
         Ok(members.iter().map(replacement).collect())
+    }
+
+    /// The mode that one of its services sets for new directories.
+    fn mode(&self) -> Result<Option<&String>, Fault> {
+        match self.members.iter().find_map(|it| it.service.labels.get(DIRECTORY_MODE_LABEL)) {
+            Some(mode) if parse_directory_mode(mode).is_none() => Err(Fault(
+                format!("invalid {DIRECTORY_MODE_LABEL} `{mode}`: expected \"700\" to \"777\""),
+                ErrorDetail::key("deploy.labels"),
+            )),
+            mode => Ok(mode),
+        }
     }
 
     fn check(&self) -> Result<(), String> {
@@ -179,9 +193,10 @@ impl<'a> Root<'a> {
             }
         }
         Ok(if !has_content {
-            Some(format!(
-                "{path} was not found: it starts as an empty directory in volume {volume}"
-            ))
+            // A service that sets the mode of new directories expects them.
+            self.mode()?.is_none().then(|| {
+                format!("{path} was not found: it starts as an empty directory in volume {volume}")
+            })
         } else if path.starts_with("..") && !is_static {
             Some(format!("{path} is copied to volume {volume}, which other stacks do not share"))
         } else {

@@ -6,30 +6,6 @@ use ring::digest::{SHA256, digest};
 
 /// The length at which the readable part of a name is cut.
 const READABLE_BYTES: usize = 100;
-/// Extensions that are taken to mean a file when the path does not exist.
-const FILE_EXTENSIONS: &[&str] = &[
-    "cfg",
-    "cnf",
-    "conf",
-    "crt",
-    "env",
-    "html",
-    "ini",
-    "json",
-    "key",
-    "pem",
-    "php",
-    "properties",
-    "py",
-    "sh",
-    "sql",
-    "sqlite",
-    "toml",
-    "txt",
-    "xml",
-    "yaml",
-    "yml",
-];
 
 /// The name of the volume for a path of a stack, or for a mount target of a service.
 ///
@@ -64,11 +40,6 @@ pub(super) fn suffix(path: &str) -> &str {
 
 pub(super) fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
-}
-
-pub(super) fn looks_like_file(path: &str) -> bool {
-    let name = file_name(path);
-    name == "Caddyfile" || name.rsplit_once('.').is_some_and(|it| FILE_EXTENSIONS.contains(&it.1))
 }
 
 #[cfg(test)]
