@@ -110,7 +110,7 @@ fn confined_crates_are_used_only_in_their_allowed_paths() {
 
 #[test]
 fn the_pure_crates_have_no_side_effects() {
-    for krate in ["cluster", "planner", "units"] {
+    for krate in ["catalog", "cluster", "planner", "units"] {
         for_each_source(&root().join("firmware").join(krate).join("src"), &mut |path, text| {
             if relative(path).ends_with("/tests.rs") || relative(path).contains("/tests/") {
                 return;

@@ -13,6 +13,7 @@ use crate::{
     volume_survey::{FoundPath, Query},
 };
 use bramble_api_types::{stack::Layout, volume::NewVolume};
+use bramble_catalog::ID_LABEL;
 use bramble_cluster::{DIRECTORY_LABEL, Labels, NodeId, ServiceSpec, TaskState, VolumeState};
 
 use super::{
@@ -106,9 +107,11 @@ impl Search<'_> {
     pub(super) fn adopt(&self, labels: &Labels, layout: &mut Layout) -> Result<bool, String> {
         let Self { facts, path, volume, .. } = self;
         let recorded = recorded_sources(facts, path);
+        // A store chooses its names and paths, so a resemblance must not give it other data.
+        let is_from_store = self.members.iter().any(|it| it.service.labels.contains_key(ID_LABEL));
         let chosen = if !recorded.is_empty() {
             self.among_recorded(&recorded, &mut layout.warnings)?
-        } else if self.is_static || self.is_file {
+        } else if self.is_static || self.is_file || is_from_store {
             Vec::new()
         } else {
             self.among_orphans(&mut layout.warnings)?

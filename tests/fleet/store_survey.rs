@@ -1,0 +1,81 @@
+//! Converts every arm64 entry of real stores, and plans it on a lab. No application is started.
+
+use std::{collections::BTreeMap, env, fs, path::Path, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use bramble_catalog::{Answers, Entry, Facts, Listing, Origin, install, read_index, update};
+use bramble_cluster::ImageName;
+use serde_json::json;
+
+use crate::{http::ask, lab::Lab};
+
+const REQUIRED_PERCENT: usize = 97;
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+#[test]
+fn the_entries_of_real_stores_convert_and_pass_a_dry_run() {
+    let stores = env::var_os("BRAMBLE_STORE_SURVEY_STORES").expect("run `tests/run store-survey`");
+    let lab = Lab::with_whoami(1);
+    for store in env::split_paths(&stores) {
+        let index = read_index(&fs::read(store.join("index.json")).expect("an index"))
+            .expect("a valid index");
+        let (mut refusals, mut counts) = (index.hidden, BTreeMap::<_, usize>::new());
+        let mut accepted = 0;
+        for listing in index.listings.iter().filter(|it| it.runs_on("arm64")) {
+            match survey(&lab, &store, listing) {
+                Ok(traits) => {
+                    accepted += 1;
+                    traits.into_iter().for_each(|it| *counts.entry(it).or_default() += 1);
+                }
+                Err(error) => refusals.push((listing.id.clone(), format!("{error:#}"))),
+            }
+        }
+        let total = accepted + refusals.len();
+        println!("{}: {accepted} of {total} arm64 entries accepted: {counts:?}", store.display());
+        refusals.iter().for_each(|(id, cause)| println!("refused {id}: {cause}"));
+        assert!(total > 0 && accepted * 100 >= total * REQUIRED_PERCENT, "{refusals:#?}");
+    }
+}
+
+/// Returns what is counted about an accepted entry.
+fn survey(lab: &Lab, store: &Path, listing: &Listing) -> Result<Vec<&'static str>> {
+    let entry = Entry::read(&fs::read(store.join(&listing.compose_path))?)?;
+    let (name, facts) =
+        (listing.name(), Facts { devices: vec![entry.devices()], ..Facts::default() });
+    let questions = entry.questions(&facts);
+    let consents = questions.consents.iter().map(|it| it.id.clone()).collect();
+    let origin = Origin { id: listing.id.clone(), ..Origin::default() };
+    let stack = install(
+        &entry,
+        &name,
+        origin.clone(),
+        &Answers { consents, ..Answers::default() },
+        &facts,
+    )?;
+    stack.notes.iter().for_each(|note| println!("note {}: {note}", listing.id));
+
+    let later = Facts { seed: [1; 32], ..Facts::default() };
+    let again = update(&entry, &name, origin, &stack.sources, &Answers::default(), &later)?;
+    ensure!(again.sources == stack.sources, "an update to the same version changes its files");
+
+    // The lab has no registry, and each lookup would wait for its timeout.
+    let mut sources = stack.sources.clone();
+    for image in entry.images() {
+        image.parse::<ImageName>().ok().with_context(|| format!("invalid image {image}"))?;
+        for written in [format!("image: {image}\n"), format!("image: \"{image}\"\n")] {
+            sources.compose = sources.compose.replace(&written, "image: whoami\n");
+        }
+    }
+    let path = format!("/bramble/stacks/{name}?dry-run=1");
+    let plan = ask(&lab.socket(1), "POST", &path, Some(&json!(sources)), TIMEOUT)
+        .context("no response")?;
+    ensure!(plan.status == 200 && plan.body["Changes"][0].is_object(), "dry run: {}", plan.body);
+    let traits = [
+        ("route", stack.url.is_some()),
+        ("generated passwords", questions.passwords.iter().any(|it| it.is_generated)),
+        ("fixed passwords", questions.passwords.iter().any(|it| !it.is_generated)),
+        ("locations", !questions.locations.is_empty()),
+        ("consent", questions.consents.iter().any(|it| !it.is_optional)),
+    ];
+    Ok(traits.into_iter().filter(|it| it.1).map(|it| it.0).collect())
+}
