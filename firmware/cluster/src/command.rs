@@ -8,7 +8,7 @@ use crate::{
     NetworkSpec, Node, NodeDescription, NodeId, NodeSpec, NodeState, OsRolloutCommand,
     PasswordHash, PrefetchCommand, Restarts, RestoreStep, Role, ServiceId, ServiceSpec, Slot,
     StackDeployment, StatusReason, Subnet, TaskCause, TaskId, TaskReport, Timestamp, UnlockKey,
-    UpdateStatus, Version, VolumeCommand,
+    UpdateStatus, Version, VolumeCommand, notifications::NotificationCommand,
 };
 
 /// What the log holds: commands that were proposed together, and when.
@@ -407,7 +407,7 @@ pub enum Command {
     /// Changes a node's host name, and records the former one.
     RenameNode(NodeId, String),
     /// Changes notifications. See [`crate::Feature::Notifications`].
-    Notification(Box<crate::notifications::NotificationCommand>),
+    Notification(Box<NotificationCommand>),
 }
 
 /// A node to admit.
@@ -452,5 +452,11 @@ pub struct NewTask {
 impl From<Node> for NodeAdmission {
     fn from(node: Node) -> Self {
         Self { id: node.id, spec: node.spec, description: node.description, key: node.key }
+    }
+}
+
+impl From<NotificationCommand> for Command {
+    fn from(command: NotificationCommand) -> Self {
+        Self::Notification(Box::new(command))
     }
 }

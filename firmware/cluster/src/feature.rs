@@ -6,7 +6,8 @@ use std::{fmt, sync::Arc};
 
 use crate::{
     ClusterState, Command, Node, NodeId, OffsiteCommand, OsRolloutCommand, PrefetchCommand,
-    ReplicationCommand, ReplicationStep, ServiceId, StackOwner, VolumeCommand, VolumeId,
+    ReplicationCommand, ReplicationStep, ServiceId, StackOwner, StatusReason, VolumeCommand,
+    VolumeId,
     format::{self, Used},
     ingress::IngressCommand,
     notifications::NotificationCommand,
@@ -107,7 +108,7 @@ impl Feature {
                 id: crate::TaskId::from_random(0),
                 version: Default::default(),
                 error: String::new(),
-                reason: Some(crate::StatusReason::Unhealthy),
+                reason: Some(StatusReason::Unhealthy),
             },
             Self::NodeNames => Command::RenameNode(NodeId::from_random(0), String::new()),
             Self::Settings => {
@@ -191,6 +192,11 @@ impl fmt::Display for Feature {
 }
 
 impl ClusterState {
+    /// A reason, if all members can read it.
+    pub fn storable_reason(&self, reason: Option<StatusReason>) -> Option<StatusReason> {
+        reason.filter(|_| self.supports(Feature::StatusReasons))
+    }
+
     /// Whether the commands of a feature may be proposed.
     pub fn supports(&self, feature: Feature) -> bool {
         self.node_without(feature).is_none()

@@ -10,7 +10,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterState, Command, Timestamp};
+use crate::{ClusterState, Timestamp};
 
 /// The state of notifications. It exists only while there is a channel.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -170,12 +170,6 @@ impl ChannelKind {
             Self::Email => "email",
             Self::Ping => "ping",
         }
-    }
-}
-
-impl From<NotificationCommand> for Command {
-    fn from(command: NotificationCommand) -> Self {
-        Self::Notification(Box::new(command))
     }
 }
 

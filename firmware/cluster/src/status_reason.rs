@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterState, Feature, TaskStatus, UpdateStatus, task::words};
+use crate::{TaskStatus, UpdateStatus};
 
 /// What a task's error or a rolling update's message is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ impl StatusReason {
         Self::ALL.into_iter().find(|it| it.name() == name)
     }
 
-    /// Decodes a status that was written without [`Feature::StatusReasons`].
+    /// Decodes a status that was written without [`crate::Feature::StatusReasons`].
     fn decode_legacy(text: &str) -> Option<Self> {
         let prefixes = [
             ("updates are on hold", Self::Held),
@@ -61,23 +61,12 @@ impl TaskStatus {
     pub fn reason(&self) -> Option<StatusReason> {
         self.reason.or_else(|| StatusReason::decode_legacy(&self.error))
     }
-
-    pub(crate) fn set_error(&mut self, error: &str) {
-        (self.error, self.reason) = (words(error), None);
-    }
 }
 
 impl UpdateStatus {
     /// What the message is about, whichever release wrote it.
     pub fn reason(&self) -> Option<StatusReason> {
         self.reason.or_else(|| StatusReason::decode_legacy(&self.message))
-    }
-}
-
-impl ClusterState {
-    /// A reason, if all members can read it.
-    pub fn storable_reason(&self, reason: Option<StatusReason>) -> Option<StatusReason> {
-        reason.filter(|_| self.supports(Feature::StatusReasons))
     }
 }
 

@@ -206,6 +206,10 @@ impl TaskStatus {
     pub fn is_slow_start(&self) -> bool {
         self.state == TaskState::Starting && !self.error.is_empty()
     }
+
+    pub(crate) fn set_error(&mut self, error: &str) {
+        (self.error, self.reason) = (words(error), None);
+    }
 }
 
 /// Truncates a task message to the limit. Common messages are interned.

@@ -11,6 +11,7 @@ pub mod mirror;
 mod node;
 pub mod options;
 pub(crate) mod replication;
+pub(crate) mod wait;
 
 use bramble_cluster::{
     ClusterState, Command, Feature, NodeState, Task, VolumeCommand, VolumeState,

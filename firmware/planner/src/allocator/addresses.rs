@@ -11,7 +11,7 @@ use bramble_cluster::{
     TaskId, TaskSpec, limits,
 };
 
-use crate::volumes::location::Wait;
+use crate::volumes::wait::Wait;
 
 /// The number of addresses probed before a network counts as full. It exceeds the size of any IPv4
 /// network here.

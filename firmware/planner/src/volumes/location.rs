@@ -8,6 +8,7 @@ use bramble_cluster::{
 };
 
 use super::replication::requests::blockage;
+pub(crate) use super::wait::Wait;
 use crate::{
     backup::protection::{is_beside, labelled_target},
     scheduler::filter::meets,
@@ -26,23 +27,6 @@ pub(crate) struct Location {
     pub(crate) preferred: Vec<BTreeSet<NodeId>>,
     /// The last preference for new data.
     pub(crate) apart_from_backups: Option<BTreeSet<NodeId>>,
-}
-
-/// Why a task gets no node now.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Wait {
-    /// No node suits it, for this reason.
-    Blocked(String),
-    /// A node suits it, but this fixed address is in use.
-    Address(std::net::IpAddr),
-    /// Its data or a dependency is unavailable.
-    Outage(String),
-    /// A normal step comes first, such as the start of a dependency or the move of a volume.
-    Step(String),
-    /// The same for a wait that normally ends within milliseconds.
-    Brief(String),
-    /// Until this instant.
-    Until(Timestamp),
 }
 
 /// A slot that needs a node.
