@@ -13,6 +13,7 @@ mod node;
 mod remedy;
 mod service;
 mod subject;
+mod target;
 mod topic;
 mod volume;
 mod warning;
@@ -153,6 +154,7 @@ pub fn list(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     findings.extend(state.nodes().values().filter_map(|it| node::finding(state, now, it)));
     findings.extend(state.volumes().all().values().filter_map(|it| volume::finding(state, it)));
     findings.extend(warning::findings(state));
+    target::attribute(state, &mut findings);
     let mut problems = group(findings);
     for problem in problems.iter_mut().filter(|it| it.is_planned) {
         problem.severity = Severity::Info;
@@ -178,16 +180,23 @@ pub fn no_quorum(state: &ClusterState, since: Timestamp) -> Problem {
 
 /// Whether a key that is absent from [`list`] has recovered, as opposed to being unknown for now.
 pub fn is_settled(state: &ClusterState, now: Timestamp, leading_for: Duration, key: &str) -> bool {
+    let has_reported = |id: NodeId| {
+        state.member(id).is_none_or(|node| {
+            node.status.state == NodeState::Ready && now.since(node.status.since) >= SETTLE
+        })
+    };
     let mut parts = key.split('/');
     match (parts.next(), parts.next().unwrap_or_default(), parts.next()) {
         (Some("service"), id, None) => (id.parse().ok())
             .and_then(|id| state.service(id))
             .is_none_or(|it| service::is_steady(state, now, it)),
+        (Some(target::KIND), id, Some(_)) => target::reporters(state, key)
+            .into_iter()
+            .chain(id.parse::<NodeId>().ok())
+            .all(has_reported),
         (_, _, None) => true,
         (_, warning::SHARED, Some(_)) => leading_for >= SETTLE,
-        (_, id, Some(_)) => id.parse().ok().and_then(|id| state.member(id)).is_none_or(|node| {
-            node.status.state == NodeState::Ready && now.since(node.status.since) >= SETTLE
-        }),
+        (_, id, Some(_)) => id.parse().ok().is_none_or(has_reported),
     }
 }
 

@@ -1,8 +1,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bramble_cluster::{
-    Command, PROBLEMS_LABEL, ServiceId, ServiceMode, ServiceSpec, TaskReport, TaskState,
-    TaskStatus, UpdateState, limits,
+    BACKUP_TARGET_LABEL, Command, PROBLEMS_LABEL, ServiceId, ServiceMode, ServiceSpec, TaskReport,
+    TaskState, TaskStatus, UpdateState, VolumeCommand, VolumeCopy, VolumeId, VolumeReport, limits,
+    notifications::NotificationCommand,
 };
 use proptest::{
     prelude::{ProptestConfig, proptest},
@@ -11,6 +12,7 @@ use proptest::{
 
 use super::*;
 use crate::{
+    notifications::{Announcer, Observation},
     orchestrator::restart,
     timing::{GOOD_RUN, STABLE_RUN},
     world::{World, id, spec, status},
@@ -194,6 +196,55 @@ fn many_long_warnings_fit_the_label_and_names_are_quoted() {
         problems[0].remedies[0].command,
         r"bramble volume backup '/it'\''s 0' --now --node pi-1"
     );
+}
+
+#[test]
+fn failed_backups_to_one_target_are_one_problem_and_one_notification() {
+    let mut world = World::new(2);
+    world.apply(vec![Command::Volume(VolumeCommand::Track)]);
+    world.apply(vec![NotificationCommand::SetChannel("phone".into(), Box::default()).into()]);
+    let copy = |number: u128| VolumeCopy {
+        id: VolumeId::from_random(number),
+        name: format!("v{number}"),
+        labels: [(BACKUP_TARGET_LABEL.to_owned(), format!("pi-1/usb:{number}"))].into(),
+        ..VolumeCopy::default()
+    };
+    let (seen, copies) = (world.state.version(), (1..=3).map(copy).collect());
+    let report = VolumeReport { node: id(2), seen, copies, ..VolumeReport::default() };
+    world.apply(vec![Command::Volume(VolumeCommand::Report(report))]);
+    let fail = |world: &mut World, count: usize| {
+        let warning =
+            |number: usize| ("backups", About::Backup(format!("v{number}")).warning("gone".into()));
+        let label = Onsets::default().label(id(2), world.now, (1..=count).map(warning));
+        publish(world, 2, CONDITIONS_LABEL, label);
+    };
+    fail(&mut world, 1);
+    assert_eq!(only(&world).title, "Volume v1 is not backed up");
+
+    let (mut announcer, mut elapsed) = (Announcer::default(), Duration::ZERO);
+    for count in [2, 2, 3, 3, 1, 1] {
+        fail(&mut world, count);
+        let problems = [only(&world)];
+        assert_eq!(problems[0].consequences.len(), count);
+        elapsed += SETTLE * 10;
+        let observed =
+            Observation { state: &world.state, problems: &problems, now: world.now, elapsed };
+        if let Some(command) = announcer.plan(observed, |_| true) {
+            world.apply(vec![command.into()]);
+        }
+    }
+    let sent: Vec<_> =
+        world.state.notifications().queue("phone").map(|it| it.title.clone()).collect();
+    assert_eq!(sent, ["Backups to usb on pi-1 are failing"]);
+
+    let key = only(&world).key;
+    fail(&mut world, 0);
+    assert_eq!(problems(&world), []);
+    world.pass(SETTLE);
+    assert!(is_settled(&world.state, world.now, SETTLE, &key));
+    world.lose(2);
+    world.settle();
+    assert!(!is_settled(&world.state, world.now, SETTLE, &key));
 }
 
 proptest! {

@@ -20,7 +20,7 @@ pub const CONDITIONS_LABEL: &str = "board.conditions";
 /// Replaces the node in the key of a warning that does not depend on which node raises it.
 pub(super) const SHARED: &str = "cluster";
 /// The part of an object's name that a key includes.
-const NAME_BYTES_MAX: usize = 300;
+pub(super) const NAME_BYTES_MAX: usize = 300;
 
 /// A health warning.
 #[derive(Debug, Clone, PartialEq, Eq)]
