@@ -35,7 +35,7 @@ fn help(line: &str) -> String {
 
 #[test]
 fn every_long_command_list_is_grouped_and_no_help_has_a_former_name() {
-    assert!(help("").contains("<COMMAND>\n\nEveryday commands:\n  stack "), "{}", help(""));
+    assert!(help("").contains("<COMMAND>\n\nEveryday commands:\n  app "), "{}", help(""));
     let mut pending = vec![String::new()];
     while let Some(line) = pending.pop() {
         let text = help(&line);
