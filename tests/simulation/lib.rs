@@ -218,7 +218,10 @@ fn come_to_rest(world: &mut World) -> Verdict {
     world.run_until(world.now + 20_000)?;
     let mut quiet_since = world.now;
     let mut version = None;
-    while world.now < quiet_since + REST || !world.is_still() {
+    while world.now < quiet_since + REST
+        || !world.is_still()
+        || converged_plan_is_empty::is_pause_ending(world)
+    {
         if world.now > healed_at + REST_WITHIN {
             return healed_cluster_converges::restless(REST_WITHIN / MINUTE);
         }

@@ -2,7 +2,7 @@
 //! plan in a bounded number of rounds, an empty plan requests no immediate wake-up, and a converged
 //! cluster's next plan is empty.
 
-use bramble_cluster::{ClusterState, Entry, Timestamp};
+use bramble_cluster::{ClusterState, Command, Entry, Timestamp, UpdateState};
 use bramble_planner::{Heard, plan_cluster};
 
 use super::verdict::{Verdict, broken};
@@ -54,4 +54,16 @@ pub(in super::super) fn check(world: &World) -> Verdict {
         NAME,
         format!("after convergence, the next plan is {:?} {:?}", plan.commands, plan.voters),
     )
+}
+
+/// Whether the end of a paused update is due. After a crash loop, its timer can run for minutes.
+pub(in super::super) fn is_pause_ending(world: &World) -> bool {
+    let Some((term, _, state)) = world.leader() else { return false };
+    let now = Timestamp::from_millis(world.now + world.consensus.leaderships[&term].ahead);
+    let plan = plan_cluster(state, &world.heard(term), now);
+    plan.commands.iter().any(|command| {
+        let Command::SetUpdateStatus { id, .. } = command else { return false };
+        let status = state.service(*id).and_then(|service| service.update_status.as_ref());
+        matches!(status.map(|it| it.state), Some(UpdateState::Paused | UpdateState::RollbackPaused))
+    })
 }
