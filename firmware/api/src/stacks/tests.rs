@@ -158,6 +158,7 @@ fn read_only_credentials_cannot_change_stacks() {
         ("/bramble/stacks/{name}/start", Permission::Change),
         ("/bramble/stacks/{name}/restart", Permission::Change),
         ("/bramble/stacks/{name}/layout", Permission::Read),
+        ("/bramble/stacks/{name}/data-plan", Permission::Read),
         ("/bramble/stacks/{name}/skipped-files", Permission::Read),
         ("/bramble/stacks/{name}/spec", Permission::Change),
         ("/bramble/stacks/{name}/rollback-plan", Permission::Change),
