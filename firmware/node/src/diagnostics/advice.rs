@@ -31,7 +31,7 @@ mod tests {
 
     #[test]
     fn commands_stay_and_values_do_not() {
-        let redactor = Redactor::new(["volume", "latest", "sesame"].map(str::to_owned).into_iter());
+        let redactor = Redactor::new(["volume", "latest", "sesame"].map(str::to_owned));
         let text = "sesame: run `bramble volume restore db --latest --key sesame`, `bramble sesame";
         assert_eq!(redact(&redactor, text), text.replace("sesame", "[redacted]"));
     }
