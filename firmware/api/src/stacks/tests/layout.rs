@@ -82,7 +82,10 @@ async fn only_writable_content_gets_a_volume() {
     let world = World::new(1);
     let compose = web("./html:/html:ro, ../shared.conf:/conf:ro, ./state:/state");
     let files = ["html/a/index.html", "../shared.conf", "state"];
-    let plan = accepted(&world, "?dry-run=1", &compose, &files).await;
+    let mut plan = accepted(&world, "?dry-run=1", &compose, &files).await;
+    // Only a dry run lists the volumes to which data can be supplied.
+    let data = plan.as_object_mut().unwrap().remove("Data").unwrap();
+    assert_eq!(data[0]["Volume"], json!(unique("shop.state")));
     assert!(world.control(1).images.list().is_empty(), "a dry run uploads nothing");
     assert_eq!(accepted(&world, "", &compose, &files).await, plan);
     assert_eq!(mounts(&world).await, [":", unique("shop.state:state")]);
