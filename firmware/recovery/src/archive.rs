@@ -6,12 +6,13 @@ use std::{
     io::{self, Read, Write},
 };
 
+use age::stream::StreamWriter;
 use bramble_cluster::{Digest, NodeId};
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    age::{Decryptor, Encryptor},
+    encryption::{decrypt, encrypt},
     error::ReadError,
     key::RecoveryKey,
     state::STATE_BYTES,
@@ -54,7 +55,7 @@ pub struct Contents {
 
 /// Writes a backup. Readers refuse it unless [`Self::finish`] succeeds.
 pub struct BackupWriter<W: Write> {
-    archive: tar::Builder<Encryptor<W>>,
+    archive: tar::Builder<StreamWriter<W>>,
     blobs: BTreeSet<Digest>,
 }
 
@@ -80,7 +81,7 @@ impl<W: Write> BackupWriter<W> {
         if contents.state.len() > STATE_BYTES {
             return Err(io::Error::other("the cluster state is too large for a backup"));
         }
-        let archive = tar::Builder::new(Encryptor::new(key, output)?);
+        let archive = tar::Builder::new(encrypt(key, output)?);
         let mut writer = Self { archive, blobs: BTreeSet::new() };
         let mut manifest = serde_json::to_value(&contents.manifest)?;
         manifest["format"] = format.into();
@@ -109,7 +110,7 @@ impl<W: Write> BackupWriter<W> {
 
     /// Completes the file.
     pub fn finish(self) -> io::Result<()> {
-        self.archive.into_inner()?.finish()
+        self.archive.into_inner()?.finish()?.flush()
     }
 
     fn append(&mut self, path: &str, size: u64, data: impl Read) -> io::Result<()> {
@@ -127,7 +128,7 @@ pub fn read_backup<E: From<ReadError>>(
     check: impl FnOnce(&Contents) -> Result<(), E>,
     mut stage: impl FnMut(&mut dyn Read) -> io::Result<()>,
 ) -> Result<Contents, E> {
-    let mut archive = tar::Archive::new(Decryptor::new(key, input)?);
+    let mut archive = tar::Archive::new(decrypt(key, input)?);
     let mut entries = archive.entries().map_err(ReadError::from)?;
     let manifest = parse_manifest(&read_file(&mut entries, MANIFEST)?)?;
     let contents = Contents { manifest, state: read_file(&mut entries, STATE)? };

@@ -89,7 +89,7 @@ impl fmt::Debug for RecoveryKey {
     }
 }
 
-pub(crate) fn random<const N: usize>() -> io::Result<[u8; N]> {
+fn random<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     SystemRandom::new()
         .fill(&mut bytes)

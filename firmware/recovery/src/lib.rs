@@ -10,8 +10,8 @@
 
 #![forbid(unsafe_code)]
 
-mod age;
 mod archive;
+mod encryption;
 mod error;
 mod key;
 mod state;

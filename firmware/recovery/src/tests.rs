@@ -5,12 +5,14 @@ use ring::digest::{SHA256, digest};
 use serde::Serialize;
 
 use crate::{
-    BackupWriter, Contents, KeyError, Manifest, ReadError, RecoveryKey,
-    age::{CHUNK_BYTES, Decryptor, Encryptor, SEALED_BYTES},
-    decode_state, read_backup,
+    BackupWriter, Contents, KeyError, Manifest, ReadError, RecoveryKey, decode_state,
+    encryption::{decrypt, encrypt},
+    read_backup,
     state::frame,
 };
 
+const CHUNK_BYTES: usize = 64 * 1_024;
+const SEALED_BYTES: usize = CHUNK_BYTES + 16;
 const KEY: &str = include_str!("../../../tests/fixtures/cluster-backup-1.txt");
 
 fn key() -> RecoveryKey {
@@ -70,10 +72,10 @@ fn a_key_is_read_as_people_save_and_type_it() {
 fn a_stream_round_trips_at_chunk_boundaries() {
     for length in [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 2 * CHUNK_BYTES] {
         let (mut file, mut plain) = (Vec::new(), Vec::new());
-        let mut encryptor = Encryptor::new(&key(), &mut file).unwrap();
+        let mut encryptor = encrypt(&key(), &mut file).unwrap();
         encryptor.write_all(&vec![7; length]).unwrap();
         encryptor.finish().unwrap();
-        Decryptor::new(&key(), &file[..]).unwrap().read_to_end(&mut plain).unwrap();
+        decrypt(&key(), &file[..]).unwrap().read_to_end(&mut plain).unwrap();
         assert_eq!(plain, vec![7; length]);
     }
 }
@@ -146,4 +148,16 @@ fn a_newer_format_or_field_is_refused() {
     let mut file = Vec::new();
     BackupWriter::with_format(2, &key(), &contents(), &mut file).unwrap().finish().unwrap();
     assert!(matches!(read(&key(), &file), Err(ReadError::Newer)));
+}
+
+#[test]
+fn an_endless_or_expensive_header_is_refused() {
+    let endless = b"age-encryption.org/v1\n-> scrypt ".chain(io::repeat(b'A'));
+    assert!(matches!(decrypt(&key(), endless), Err(ReadError::Damaged)));
+    assert!(matches!(decrypt(&key(), io::repeat(0)), Err(ReadError::NotABackup)));
+
+    let mut file = encrypt(&key(), Vec::new()).unwrap().finish().unwrap();
+    let work_factor = file.windows(4).position(|text| text == b" 10\n").unwrap();
+    file[work_factor + 1] = b'4';
+    assert!(matches!(decrypt(&key(), &file[..]), Err(ReadError::Damaged)));
 }
