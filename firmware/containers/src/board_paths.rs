@@ -9,7 +9,7 @@ use bramble_cluster::MappedIngress;
 
 use crate::{DiskPath, Layout};
 
-/// Where Docker's clients look for the engine.
+/// The default socket paths of Docker clients.
 const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 
 /// A resolved bind mount source.
@@ -18,9 +18,9 @@ pub(crate) enum BoardPath {
     There(PathBuf),
     /// Missing; a directory on the data partition is to be created in its place.
     ToMake(PathBuf),
-    /// On a share, whose server is not asked whether it exists.
+    /// The path is on a share. The server is not queried to check that it exists.
     Remote(PathBuf),
-    /// On a disk or share that is not mounted, as the text says.
+    /// The path is on a disk or share that is not mounted. Holds the error message.
     Unavailable(String),
     Missing,
 }
@@ -57,7 +57,7 @@ pub(crate) fn find(layout: &Layout, source: &Path) -> BoardPath {
     }
 }
 
-/// Where the source of a bind mount is on this node, if it exists.
+/// The host path of a bind mount source, if it exists.
 pub fn host_path(layout: &Layout, source: &Path) -> Option<PathBuf> {
     match find(layout, source) {
         BoardPath::There(path) | BoardPath::Remote(path) => Some(path),
@@ -71,7 +71,7 @@ pub fn host_path(layout: &Layout, source: &Path) -> Option<PathBuf> {
 /// With Docker's message on a Linux host, where Bramble creates no such directories.
 pub fn create_host_path(layout: &Layout, source: &Path) -> io::Result<()> {
     match find(layout, source) {
-        // The start of a container creates a directory on a share.
+        // A directory on a share is created when the container starts.
         BoardPath::There(_) | BoardPath::Remote(_) => Ok(()),
         BoardPath::Unavailable(outage) => Err(io::Error::new(io::ErrorKind::NotConnected, outage)),
         BoardPath::ToMake(path) => bramble_durable::create_dir_all(&path),
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn missing_paths_are_redirected_if_the_paths_directory_exists() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let layout = Layout::new("/run/b", folder.path(), "/bramble");
         let source = &folder.path().join("missing/data");
         assert_eq!(find(&layout, source), BoardPath::Missing);

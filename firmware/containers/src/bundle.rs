@@ -18,7 +18,7 @@ use crate::{
 
 /// Programs detect that they run in a container by this file in their root.
 const MARK: &str = ".dockerenv";
-/// The extension of the order file while its bundle is being written.
+/// The extension of the supervisor's settings file while the bundle is being written.
 const UNFINISHED: &str = "new";
 
 /// Marks a container whose files have changed but that has not been signalled yet.
@@ -36,7 +36,7 @@ pub enum CreateError {
     /// A field of the request is invalid.
     #[error(transparent)]
     Invalid(#[from] SpecError),
-    /// A volume could not be made.
+    /// A volume could not be created.
     #[error(transparent)]
     Volume(#[from] VolumeError),
     /// A file could not be written.

@@ -202,7 +202,7 @@ fn below(mount: &Path, cgroup: &Path) -> PathBuf {
     mount.join(cgroup.strip_prefix("/").unwrap_or(cgroup))
 }
 
-/// Calls `with` for every directory below `path`, then for itself.
+/// Calls `with` for every directory below `path`, then for `path` itself.
 fn visit(path: &Path, depth: usize, with: &mut impl FnMut(&Path)) {
     if depth == 0 {
         return;
@@ -255,7 +255,10 @@ mod tests {
         let root = root.path();
         fs::write(root.join("cgroup.procs"), "1\n").unwrap();
         vacate(root).unwrap();
-        assert!(!root.join(LEAF).exists(), "the system's own root may have both");
+        assert!(
+            !root.join(LEAF).exists(),
+            "the real root cgroup may have both processes and controllers"
+        );
         fs::write(root.join("cgroup.type"), "domain\n").unwrap();
         for _ in 0..2 {
             vacate(root).unwrap();

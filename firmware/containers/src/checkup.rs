@@ -10,14 +10,14 @@ use bramble_cluster::{ContainerId, Timestamp};
 /// A container's health.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Health {
-    /// It has no health check, and counts as healthy while it runs.
+    /// The container has no health check, and counts as healthy while it runs.
     #[default]
     Untested,
     /// No check has passed yet, and the retries are not exhausted.
     Starting,
-    /// Its health check passes.
+    /// The container's health check passes.
     Healthy,
-    /// It is running, but its health check fails.
+    /// The container is running, but its health check fails.
     Unhealthy,
 }
 
@@ -45,5 +45,6 @@ pub struct Probe {
     pub output: String,
 }
 
-/// The health status of running containers. One that is missing has not been inspected yet.
+/// The health status of running containers. A container without an entry has not been inspected
+/// yet.
 pub type Checkups = Arc<BTreeMap<ContainerId, Arc<Checkup>>>;

@@ -93,7 +93,7 @@ pub enum ConnectError {
     /// The socket is missing or refused the connection.
     #[error("cannot connect to the supervisor at {path}")]
     Connect {
-        /// Its socket.
+        /// The supervisor's socket.
         path: PathBuf,
         /// The cause.
         #[source]
@@ -102,7 +102,7 @@ pub enum ConnectError {
     /// The handshake failed.
     #[error("invalid handshake from the supervisor at {path}")]
     Greeting {
-        /// Its socket.
+        /// The supervisor's socket.
         path: PathBuf,
         /// The cause.
         #[source]
@@ -131,7 +131,7 @@ pub enum CallError {
     /// A field of the request is invalid.
     #[error(transparent)]
     Invalid(#[from] crate::SpecError),
-    /// A volume could not be given back.
+    /// A volume could not be released.
     #[error(transparent)]
     Volume(#[from] VolumeError),
 }
@@ -378,8 +378,7 @@ impl Keeper {
         Ok(self.blocking(remove).await?)
     }
 
-    /// Gives back what is mounted for the volumes of a container that has ended, unless others need
-    /// it.
+    /// Unmounts the volumes of an exited container, unless other containers use them.
     pub async fn release_volumes(&self, id: impl Into<ContainerId>) -> Result<(), VolumeError> {
         let id = id.into();
         self.blocking(move |layout| volumes::release(layout, id)).await

@@ -1,6 +1,6 @@
-//! The paths that disks and shares stand behind, and their mounts in the run directory.
+//! Paths that are backed by disks and shares, and their mounts in the run directory.
 //!
-//! The table is stored on the node, so that such a path never leads to the node's own disk, even
+//! The table is stored on the node, so that such a path never resolves to the node's own disk, even
 //! before the cluster is reachable.
 
 use std::{
@@ -17,18 +17,18 @@ const FILE: &str = "disks";
 /// A path on a disk or share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DiskPath {
-    /// Where it is while the disk is mounted.
+    /// The host path while the disk is mounted.
     pub path: PathBuf,
     /// The disk's UUID, or the share's address.
     pub source: String,
-    /// Whether access to it can block on a server.
+    /// Whether access to the path can block on a server.
     pub is_share: bool,
-    /// Why it is inaccessible, if the disk is not mounted on this node.
+    /// Why the path is inaccessible, if the disk is not mounted on this node.
     pub outage: Option<String>,
 }
 
 impl DiskPath {
-    /// `None` if no disk stands behind a path. Does no I/O on the disk.
+    /// Returns `None` if no disk or share backs the path. Does no I/O on the disk.
     pub fn of(layout: &Layout, source: &Path) -> Option<Self> {
         let (disks, source) = (layout.known_disks(), normalized(source));
         disks.iter().find_map(|(name, disk)| {
@@ -55,7 +55,7 @@ impl DiskPath {
 }
 
 impl Layout {
-    /// The cluster's disks and shares as this node last heard of them, without their passwords.
+    /// The last known disks and shares of the cluster, without their passwords.
     pub fn known_disks(&self) -> DiskSpecs {
         let path = self.data_dir().join(FILE);
         let Ok(bytes) = fs::read(&path) else { return DiskSpecs::new() };
@@ -98,7 +98,7 @@ pub(crate) fn below(layout: &Layout, directory: &str) -> Vec<PathBuf> {
     all.filter(|rest| !rest.as_os_str().is_empty()).collect()
 }
 
-/// Resolves `..` as the cluster does, so that it cannot lead out of a mount.
+/// Resolves `..` as the cluster does, so that it cannot escape a mount.
 fn normalized(path: &Path) -> PathBuf {
     path.components().fold(PathBuf::new(), |mut path, component| {
         match component {

@@ -38,11 +38,11 @@ const FORMATS: [Format; 8] = [
 /// A file system on a block device.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FileSystem {
-    /// Its type. ext2 and ext3 count as `ext4`, whose driver mounts them.
+    /// The type. ext2 and ext3 count as `ext4`, whose driver mounts them.
     pub kind: &'static str,
-    /// Its UUID, in lower-case hexadecimal digits.
+    /// The UUID, in lower-case hexadecimal digits.
     pub uuid: String,
-    /// Its label, where the superblock has it.
+    /// The label, if the superblock has one.
     pub label: String,
 }
 

@@ -1,4 +1,4 @@
-//! Opens paths inside an image or a container as if its root were `/`: no link leads outside.
+//! Opens paths inside an image or a container as if its root were `/`: no symlink can escape.
 
 use std::{
     fs::{File, Permissions},
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_stay_inside() {
+    fn symlinks_cannot_escape_the_root() {
         let base = tempfile::tempdir().unwrap();
         let root = base.path().join("root");
         std::fs::create_dir_all(root.join("etc")).unwrap();

@@ -9,10 +9,10 @@ use crate::ExecId;
 /// See [`Layout::diskless_marker`]. It is next to the volumes directory.
 pub(crate) const DISKLESS: &str = "diskless";
 
-/// Begins the name of the directory in which a node keeps its data on an adopted disk.
+/// The name prefix of the directory in which a node keeps its data on an adopted disk.
 pub const DATA_DISK_PREFIX: &str = ".bramble-data-";
 
-/// The paths of one node. Clone it freely.
+/// The paths of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
     run_dir: PathBuf,
@@ -46,12 +46,12 @@ impl Layout {
         &self.cgroup
     }
 
-    /// Where the supervisor listens.
+    /// The supervisor's socket.
     pub fn socket(&self) -> PathBuf {
         self.run_dir.join("keeper.sock")
     }
 
-    /// All bundles.
+    /// The parent directory of all bundles.
     pub fn bundles(&self) -> PathBuf {
         self.run_dir.join("containers")
     }

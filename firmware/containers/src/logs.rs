@@ -37,7 +37,7 @@ pub const LINE_BYTES: usize = 16 * 1024;
 pub struct LogEntry {
     /// Nanoseconds since the Unix epoch, by the node's clock.
     pub at_nanoseconds: u64,
-    /// The stream that it was written to.
+    /// The stream that the entry was written to.
     pub stream: LogStream,
     /// A line without its newline, or part of a line.
     pub line: Vec<u8>,
@@ -48,9 +48,9 @@ pub struct LogEntry {
 /// A container's output stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogStream {
-    /// Its standard output.
+    /// Standard output.
     Output,
-    /// Its standard error.
+    /// Standard error.
     Error,
 }
 

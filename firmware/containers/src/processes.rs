@@ -25,7 +25,7 @@ pub struct Process {
     pub user: u32,
     /// The kernel's `comm`: the first 15 characters of the program's name.
     pub name: String,
-    /// Its command line.
+    /// The command line.
     pub command: String,
     /// `R`, `S`, `D`, `Z`, …
     pub state: char,
@@ -33,11 +33,11 @@ pub struct Process {
     pub terminal: u32,
     /// The CPU time used.
     pub cpu: Duration,
-    /// When it was started.
+    /// The start time.
     pub started_at: Timestamp,
     /// The nice value.
     pub nice: i32,
-    /// How many threads it has.
+    /// The number of threads.
     pub threads: u32,
     /// The virtual memory size.
     pub virtual_bytes: u64,
@@ -101,7 +101,8 @@ fn command_line(bytes: &[u8], name: &str) -> String {
     if text.is_empty() { format!("[{name}]") } else { text }
 }
 
-/// Reads `/proc/<pid>/stat`. The name, in parentheses, may hold anything, parentheses too.
+/// Reads `/proc/<pid>/stat`. The name, in parentheses, may contain any character, including
+/// parentheses.
 fn parse(stat: &str, machine: Machine) -> Option<Process> {
     let (pid, rest) = stat.split_once(" (")?;
     let (name, rest) = rest.rsplit_once(") ")?;

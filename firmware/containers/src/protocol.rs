@@ -82,7 +82,7 @@ pub(crate) enum Answer {
     Done,
     /// The handshake response, with the supervisor's layout.
     Hello { version: u16, run_dir: String, data_dir: String, cgroup: String },
-    /// The process runs.
+    /// The process is running.
     Started { pid: u32 },
 }
 
@@ -138,14 +138,14 @@ pub enum Refusal {
     },
 }
 
-/// What a helper reports to the supervisor, in this order.
+/// A helper's reports to the supervisor, in the order in which they are sent.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum HelperReport {
     /// The process has been created. Carries the terminal's master side, if any.
     Created { pid: i32 },
     /// The process has been started.
     Started,
-    /// It could not be started.
+    /// The process could not be started.
     Failed { reason: String },
 }
 

@@ -10,31 +10,31 @@ use crate::TerminalSize;
 /// The parameters of a new container.
 #[derive(Debug, Clone)]
 pub struct ContainerRequest {
-    /// Its ID on this node.
+    /// The container's ID on this node.
     pub id: ContainerId,
-    /// Its owner.
+    /// The container's owner.
     pub owner: Owner,
     /// The final specification, with the image's defaults merged and templates expanded.
     pub spec: ContainerSpec,
-    /// The ports that it listens on (`80/tcp`).
+    /// The ports that the container listens on (`80/tcp`).
     pub exposed_ports: BTreeSet<String>,
-    /// Its resource limits.
+    /// The resource limits.
     pub resources: ResourceLimits,
-    /// Its share of contended resources.
+    /// The container's share of contended resources.
     pub share: Share,
-    /// Its log driver; `None` is Bramble's bounded ring.
+    /// The log driver; `None` is Bramble's bounded ring.
     pub log_driver: Option<LogDriver>,
-    /// Its private root file system, already mounted.
+    /// The container's private root file system, already mounted.
     pub rootfs: PathBuf,
-    /// Its network.
+    /// The container's network.
     pub network: NetworkMode,
     /// A log directory to append to; `None` creates a log for this run only.
     pub log: Option<PathBuf>,
-    /// Its additional privileges.
+    /// The container's additional privileges.
     pub privileges: Privileges,
-    /// The namespaces that it shares.
+    /// The namespaces that the container shares.
     pub sharing: Sharing,
-    /// Files to mount into it. They are kept in memory.
+    /// Files to mount into the container. They are kept in memory.
     pub files: Vec<ContainerFile>,
 }
 
@@ -43,9 +43,9 @@ pub struct ContainerRequest {
 pub struct Share {
     /// The relative CPU weight (`--cpu-shares`); the default is 1024.
     pub cpu_weight: u64,
-    /// The CPUs that it may run on: `0-2,4`.
+    /// The CPUs that the container may run on: `0-2,4`.
     pub cpus: String,
-    /// The NUMA nodes that it may use.
+    /// The NUMA nodes that the container may use.
     pub memory_nodes: String,
     /// The memory reservation (soft limit).
     pub kept_memory_bytes: i64,
@@ -75,9 +75,9 @@ pub struct Privileges {
 /// A host device that is exposed in a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Device {
-    /// Its path on the node.
+    /// The path on the node.
     pub source: PathBuf,
-    /// Its path in the container.
+    /// The path in the container.
     pub target: PathBuf,
     /// The permissions: a subset of `rwm`.
     pub access: String,
@@ -97,12 +97,12 @@ pub struct Sharing {
 /// Which namespace a container uses.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Namespace {
-    /// A private one.
+    /// A private namespace.
     #[default]
     Own,
-    /// The host's.
+    /// The host's namespace.
     Board,
-    /// That of the process with this PID.
+    /// The namespace of the process with this PID.
     Of(u32),
 }
 
@@ -117,7 +117,7 @@ pub struct ContainerFile {
     pub user: u32,
     /// The group ID.
     pub group: u32,
-    /// Its permission bits.
+    /// The permission bits.
     pub mode: u32,
 }
 
@@ -156,7 +156,7 @@ pub enum NetworkMode {
 /// A container's private network.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OwnNetwork {
-    /// Its namespace.
+    /// The path of the network namespace.
     pub namespace: PathBuf,
     /// The address that the container's hostname resolves to; `None` if it is on no network.
     pub ip: Option<IpAddr>,
@@ -169,16 +169,16 @@ pub struct OwnNetwork {
 pub struct ExecRequest {
     /// The program and its arguments.
     pub command: Vec<String>,
-    /// `NAME=value` each, on top of the container's.
+    /// `NAME=value` entries that extend or override the container's environment.
     pub environment: Vec<String>,
-    /// The working directory; empty takes the container's.
+    /// The working directory. Empty uses the container's.
     pub directory: String,
-    /// `user[:group]`, names or numbers; empty takes the container's.
+    /// `user[:group]`, as names or IDs. Empty uses the container's user.
     pub user: String,
-    /// Whether it has a terminal.
+    /// Whether the process has a terminal.
     pub has_terminal: bool,
     /// The initial terminal size, if known.
     pub terminal_size: Option<TerminalSize>,
-    /// Whether it has all capabilities and no seccomp filter.
+    /// Whether the process has all capabilities and no seccomp filter.
     pub is_privileged: bool,
 }

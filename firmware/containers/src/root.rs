@@ -49,7 +49,7 @@ pub(crate) fn of_ended(layout: &Layout, id: ContainerId) -> io::Result<Container
 }
 
 impl ContainerRoot {
-    /// Opens a path with `O_PATH`. No link in it leads outside the container.
+    /// Opens a path with `O_PATH`. Symbolic links cannot escape the container.
     pub fn resolve(&self, path: &Path) -> io::Result<OwnedFd> {
         open_at(format!("/proc/self/fd/{}/.", self.folder.as_raw_fd()).as_ref(), path, OFlags::PATH)
     }

@@ -72,7 +72,7 @@ impl From<OciSpecError> for SpecError {
     }
 }
 
-/// Everything that the bundle is written from.
+/// The contents of a bundle.
 #[derive(Debug)]
 pub(crate) struct Written {
     /// The OCI runtime specification.
@@ -81,7 +81,7 @@ pub(crate) struct Written {
     pub(crate) order: OrderV1,
     /// `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`.
     pub(crate) files: HostFiles,
-    /// Volumes that may have to be made.
+    /// Volumes that may have to be created.
     pub(crate) volumes: Vec<NewVolume>,
     /// Host directories to create.
     pub(crate) folders: Vec<PathBuf>,
@@ -134,7 +134,7 @@ pub(crate) fn healthcheck(spec: &RuntimeSpec) -> Option<Healthcheck> {
 
 fn annotations(request: &ContainerRequest) -> HashMap<String, String> {
     let ContainerSpec { labels, has_init, healthcheck, .. } = &request.spec;
-    // Only Bramble decides these, not a label.
+    // Labels must not set these annotations.
     let own = [UNCONFINED, WITH_INIT, HEALTHCHECK, EXPOSED_PORTS];
     let labels = labels.iter().filter(|(key, _)| !own.contains(&key.as_str()));
     let mut all: HashMap<_, _> = labels.map(|(key, value)| (key.clone(), value.clone())).collect();

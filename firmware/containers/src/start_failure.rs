@@ -6,9 +6,9 @@
 /// Why a process did not start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StartFailure {
-    /// Its program or working directory does not exist.
+    /// The program or working directory does not exist.
     NotFound,
-    /// Its program cannot be executed.
+    /// The program cannot be executed.
     NotExecutable,
     /// Any other cause.
     Other,
@@ -29,7 +29,7 @@ impl StartFailure {
         (found.map_or(Self::Other, |(_, it)| it), message)
     }
 
-    /// The exit code that a shell has for it.
+    /// The exit code that a shell uses for this failure.
     pub const fn exit_code(self) -> Option<i32> {
         match self {
             Self::NotFound => Some(127),

@@ -12,27 +12,27 @@ use crate::Owner;
 pub struct ContainerStatus {
     /// The container's ID.
     pub id: ContainerId,
-    /// Its owner.
+    /// The container's owner.
     pub owner: Owner,
-    /// Its state.
+    /// The container's state.
     pub state: ContainerState,
 }
 
 /// A container's state. It only moves forward, in this order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ContainerState {
-    /// A helper is starting it or is queued to.
+    /// A helper is starting the container or is queued to.
     Starting,
-    /// It is running.
+    /// The container is running.
     Running {
         /// The host PID of its PID 1.
         pid: u32,
         /// The start time.
         since: Timestamp,
     },
-    /// It has exited.
+    /// The container has exited.
     Exited(ContainerExit),
-    /// It could not be started.
+    /// The container could not be started.
     NotStarted {
         /// A human-readable reason.
         reason: String,

@@ -272,7 +272,8 @@ fn legacy_disks(text: &str, is_bytes: bool, disks: &mut BTreeMap<(u32, u32), Tra
     }
 }
 
-/// Received and sent, each as bytes, packets, errors, dropped, from `/proc/<pid>/net/dev`.
+/// Parses `/proc/<pid>/net/dev` into receive and transmit counters: bytes, packets, errors and
+/// drops.
 fn interfaces(text: &str) -> BTreeMap<String, [u64; 8]> {
     let lines = text.lines().filter_map(|line| {
         let (name, numbers) = line.split_once(':')?;

@@ -14,7 +14,7 @@ use crate::{
     volumes::{self, About, VolumeIdentity},
 };
 
-/// The bytes of a volume's labels that are replicated.
+/// The size limit for the volume labels that are replicated.
 const LABEL_BYTES: usize = 4 * limits::LABEL_BYTES;
 
 /// The copy that a volume name or an absolute path refers to on this node, if any. Blocks.
@@ -81,7 +81,8 @@ fn probe_path(layout: &Layout, path: &Path, copy: VolumeCopy) -> io::Result<Volu
     Ok(VolumeCopy { labels, is_empty, fingerprint, ..copy })
 }
 
-/// The fingerprints that bind sources had before the node's data was moved, by their new ones.
+/// The fingerprints that bind sources had before the node's data was moved, keyed by their new
+/// fingerprints.
 #[derive(Debug, Default)]
 pub struct Fingerprints(BTreeMap<u64, u64>);
 

@@ -23,24 +23,24 @@ use crate::{
 /// A volume of this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Volume {
-    /// Its name.
+    /// The volume's name.
     pub name: String,
-    /// Labels on it.
+    /// The volume's labels.
     pub labels: Labels,
     /// The mount options of Docker's `local` driver; empty for a plain directory.
     pub options: Labels,
-    /// When it was made.
+    /// The creation time.
     pub created_at: Timestamp,
-    /// Where its files are.
+    /// The volume's data directory.
     pub path: PathBuf,
     /// The outcome of the last scheduled backup.
     pub backup: Option<BackupRecord>,
-    /// Whether it is a migrated copy that was never used. If the source node failed during the
-    /// migration, the current copy is still there.
+    /// Whether the volume is a migrated copy that was never used. If the source node failed during
+    /// the migration, the current copy is still there.
     pub is_unused_copy: bool,
 }
 
-/// The volumes of this node. Cheap to clone; all clones are the same.
+/// The volumes of this node. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct VolumeStore {
     layout: Layout,
@@ -139,7 +139,7 @@ impl VolumeStore {
         .await
     }
 
-    /// The volume with a name.
+    /// Looks up a volume by name.
     pub async fn find(&self, name: &str) -> Option<Volume> {
         let name = name.to_owned();
         self.run(move |layout| {
@@ -161,7 +161,7 @@ impl VolumeStore {
         blocking(move || VolumeIdentity::of(&home)).await
     }
 
-    /// Lets a volume also use the disk that has its device name now.
+    /// Adds the disk that currently has the volume's device name to its accepted disks.
     ///
     /// # Errors
     /// If the node's own disk fails.
@@ -202,7 +202,7 @@ impl VolumeStore {
         .await
     }
 
-    /// The bytes of a volume's files; `None` if it is a mount of something else.
+    /// The size of a volume's files; `None` if it mounts a device, share or host path.
     pub async fn size(&self, volume: &Volume) -> Option<u64> {
         self.size_within(volume, Duration::MAX).await
     }
@@ -342,7 +342,7 @@ mod tests {
         let store = VolumeStore::new(Layout::new(base.path(), base.path(), ""));
         let made = store.create("music", labels("room", "kitchen"), Labels::new()).await.unwrap();
         let again = store.create("music", Labels::new(), Labels::new()).await.unwrap();
-        assert_eq!(again, made, "who creates one that is there gets that one");
+        assert_eq!(again, made, "creating an existing volume returns it");
         let nameless = store.create("", Labels::new(), Labels::new()).await.unwrap();
         assert_eq!(nameless.name.len(), 64);
         assert!(nameless.labels.contains_key(ANONYMOUS_LABEL));

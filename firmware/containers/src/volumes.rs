@@ -39,25 +39,26 @@ pub use subpath::prepare_subpath;
 
 /// Docker's label for anonymous volumes.
 pub const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";
-/// Bytes in a volume's name.
+/// The maximum length of a volume name, in bytes.
 const NAME_BYTES: usize = 255;
 /// The prefix of volumes being created or removed. No valid name starts with it.
 const UNFINISHED: char = '.';
-/// Where a restore is staged inside a replicated volume, and where the previous release staged all.
+/// The staging directory of a restore inside a replicated volume. The previous release used it for
+/// all volumes.
 const REPLACEMENT: &str = "replacement";
 /// The marker file that exists while a volume is populated from an image.
 const FILLING: &str = "filling";
 
-/// A volume that must be there before the container starts.
+/// A volume that must exist before the container starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NewVolume {
-    /// Its name.
+    /// The volume's name.
     pub(crate) name: String,
-    /// Labels on it if it is made.
+    /// The labels to set if the volume is created.
     pub(crate) labels: Labels,
     /// The mount options of Docker's `local` driver; empty for a plain directory.
     pub(crate) options: Labels,
-    /// The image path from which it is populated while empty.
+    /// The image path from which the volume is populated while empty.
     pub(crate) fill_from: Option<PathBuf>,
 }
 
@@ -67,7 +68,7 @@ pub enum VolumeError {
     /// Files could not be written, or read from the image.
     #[error("cannot create volume {name} at {path}")]
     File {
-        /// Its name.
+        /// The volume's name.
         name: String,
         /// The affected path.
         path: PathBuf,
@@ -75,48 +76,48 @@ pub enum VolumeError {
         #[source]
         source: io::Error,
     },
-    /// Its files would be lost at power-off.
+    /// The volume's files would be lost at power-off.
     #[error("cannot create volume {name}: this node has no usable data partition")]
     Diskless {
-        /// Its name.
+        /// The volume's name.
         name: String,
     },
-    /// It has migrated to another node.
+    /// The volume has migrated to another node.
     #[error("volume {name} has just moved to another node")]
     Gone {
-        /// Its name.
+        /// The volume's name.
         name: String,
     },
-    /// It is replicated, and this node is not its primary.
+    /// The volume is replicated, and this node is not its primary.
     #[error("replicated volume {name} is not mounted on this node: see `bramble volume ls`")]
     Unmounted {
-        /// Its name.
+        /// The volume's name.
         name: String,
     },
-    /// Its files have been copied into or out of an image, and later writes would be lost.
+    /// The volume's files have been copied into or out of an image, and later writes would be lost.
     #[error("volume {name} is being converted; if this node has left its cluster, remove {marker}")]
     Converting {
-        /// Its name.
+        /// The volume's name.
         name: String,
-        /// What marks the conversion.
+        /// The conversion's marker file.
         marker: PathBuf,
     },
-    /// It is replicated, so one node cannot remove it.
+    /// The volume is replicated, so one node cannot remove it.
     #[error("volume {name} is replicated, and only its cluster can remove it")]
     Replicated {
-        /// Its name.
+        /// The volume's name.
         name: String,
     },
-    /// It exists with driver options that cannot be replaced.
+    /// The volume exists with driver options that cannot be replaced.
     #[error("volume {name} exists with different driver options: use a new name or remove it")]
     Options {
-        /// Its name.
+        /// The volume's name.
         name: String,
     },
     /// The mount failed.
     #[error("cannot mount volume {name}")]
     Mount {
-        /// Its name.
+        /// The volume's name.
         name: String,
         /// The cause.
         #[source]
@@ -124,7 +125,7 @@ pub enum VolumeError {
     },
 }
 
-/// Whether a name can name a volume: Docker's rule, `[a-zA-Z0-9][a-zA-Z0-9_.-]*`.
+/// Whether a volume name is valid by Docker's rule, `[a-zA-Z0-9][a-zA-Z0-9_.-]*`.
 pub(crate) fn is_name(name: &str) -> bool {
     let is_inner = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
     name.len() <= NAME_BYTES
@@ -142,7 +143,7 @@ fn own_prefix(id: ContainerId) -> String {
     format!("{:032x}", id.bits())
 }
 
-/// Where a volume's files are.
+/// A volume's data directory.
 pub(crate) fn data(volumes: &Path, name: &str) -> PathBuf {
     volumes.join(name).join("data")
 }
@@ -163,7 +164,7 @@ pub(crate) fn ensure(
     let _turn = taken(&volumes, volume)?;
     apply_options(&volumes, volume)?;
     mount(layout, id, name)?;
-    // It no longer counts as an unused migrated copy.
+    // The volume no longer counts as an unused migrated copy.
     let home = volumes.join(name);
     drop(fs::remove_file(home.join(relocation::ARRIVED)));
     let files = data(&volumes, name);
@@ -179,7 +180,7 @@ pub(crate) fn ensure(
     prepared.map_err(fail(name, &files))
 }
 
-/// Merges the files of a content image into a container's volume, if they are at hand.
+/// Merges the files of a content image into a container's volume, if they are available.
 pub(crate) fn deliver(
     layout: &Layout,
     id: ContainerId,
@@ -230,7 +231,7 @@ fn taken(volumes: &Path, volume: &NewVolume) -> Result<File, VolumeError> {
     loop {
         create(volumes, name, &About::new(volume.labels.clone(), volume.options.clone()))?;
         let turn = lock(&home).map_err(fail(name, &home))?;
-        // It may have been removed while waiting for the lock.
+        // The volume may have been removed while waiting for the lock.
         if home.exists() {
             return Ok(turn);
         }
@@ -279,7 +280,7 @@ pub(crate) fn create(volumes: &Path, name: &str, about: &About) -> Result<bool, 
     // These describe the mount that caused the volume to be created.
     about.labels.retain(|key, _| key != CONTENT_LABEL && key != SUBPATH_LABEL);
     let made = about.write(&unfinished).and_then(|()| match fs::rename(&unfinished, &home) {
-        // It was created concurrently.
+        // The volume was created concurrently.
         Err(_) if home.exists() => fs::remove_dir_all(&unfinished).map(|()| false),
         result => result.map(|()| true),
     });
@@ -326,7 +327,7 @@ fn fill(rootfs: &Path, volume: &NewVolume, home: &Path, files: &Path) -> io::Res
     let flags = OFlags::RDONLY | OFlags::DIRECTORY;
     let source = match in_root::open_at(rootfs, target, flags) {
         Ok(source) => source,
-        // The image has nothing there, or no directory.
+        // The path is missing from the image or is not a directory.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => return Ok(()),
         Err(error) => return Err(error),
@@ -353,7 +354,7 @@ fn clear(files: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Unmounts the volumes that no container needs any more, now that this one has ended.
+/// Unmounts the volumes that no container needs any more, now that this one has exited.
 pub(crate) fn release(layout: &Layout, id: ContainerId) -> Result<(), VolumeError> {
     let entries = fs::read_dir(layout.run_dir().join("mounted")).into_iter().flatten().flatten();
     for name in entries.filter_map(|entry| entry.file_name().into_string().ok()) {
@@ -363,7 +364,7 @@ pub(crate) fn release(layout: &Layout, id: ContainerId) -> Result<(), VolumeErro
         }
         let home = layout.volumes().join(&name);
         let _turn = lock(&home).map_err(fail(&name, &home))?;
-        // It is empty if this was the last one.
+        // The directory is empty if this container was the last user.
         if fs::remove_dir(&users).is_ok() {
             let unmounted = device::unmount(&data(&layout.volumes(), &name));
             unmounted.map_err(|source| VolumeError::Mount { name: name.clone(), source })?;

@@ -8,7 +8,7 @@ use bramble_threads::blocking;
 use super::{Keeper, mounted::Mounted};
 use crate::volumes::{self, DeliveryStatus, NewVolume, VolumeError, delivery::Record};
 
-/// A content image and the volume that it is for.
+/// A content image and its target volume.
 #[derive(Debug, Clone)]
 pub struct Delivery {
     /// The container that will mount the volume.
@@ -24,7 +24,7 @@ pub struct Delivery {
 }
 
 impl Keeper {
-    /// Merges the image's files, if `content` says where they are, and returns the volume's status.
+    /// Merges the image's files, if `content` provides their path, and returns the volume's status.
     ///
     /// # Errors
     /// If the volume cannot be mounted or written.

@@ -48,7 +48,7 @@ pub(super) struct Holds {
     /// briefly, so that all the volume's users are visible.
     gate: RwLock<()>,
     names: watch::Sender<Names>,
-    /// How many held volumes keep each container paused.
+    /// The number of volume locks that keep each container paused.
     pauses: Mutex<BTreeMap<ContainerId, usize>>,
 }
 
@@ -138,10 +138,10 @@ pub enum HoldError {
     /// Another operation holds the lock.
     #[error("volume {name} is being copied, restored or moved: try again when that has finished")]
     Busy {
-        /// Its name.
+        /// The volume's name.
         name: String,
     },
-    /// It cannot be mounted.
+    /// The volume cannot be mounted.
     #[error(transparent)]
     Volume(#[from] VolumeError),
 }
@@ -151,7 +151,7 @@ pub enum HoldError {
 pub struct HeldVolume {
     pub(super) shared: Arc<Shared>,
     pub(super) name: String,
-    /// The host directory that holds its files, if it is a bind. It is held as well.
+    /// The host directory that holds the volume's files, if it is a bind. It is held as well.
     directory: Option<PathBuf>,
     paused: Vec<ContainerId>,
     _visit: Option<VisitedVolume>,
@@ -178,7 +178,7 @@ impl Keeper {
         Ok(held)
     }
 
-    /// Holds a volume name or bind path, which need not exist, and mounts nothing. `directory` is
+    /// Locks a volume name or bind path, which need not exist, and mounts nothing. `directory` is
     /// the host directory behind a bind.
     ///
     /// # Errors
@@ -246,7 +246,7 @@ impl Keeper {
 }
 
 impl VisitedVolume {
-    /// Where its files are.
+    /// The volume's data directory.
     pub fn path(&self) -> PathBuf {
         volumes::data(&self.layout.volumes(), &self.name)
     }
@@ -260,7 +260,7 @@ impl VisitedVolume {
         self.open_folder(path)
     }
 
-    /// Opens an existing directory in it. Blocks.
+    /// Opens an existing directory in the volume. Blocks.
     ///
     /// # Errors
     /// If there is none.
@@ -278,24 +278,24 @@ impl Drop for VisitedVolume {
 }
 
 impl HeldVolume {
-    /// Its name.
+    /// The volume's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Where its files are.
+    /// The volume's data directory.
     pub fn path(&self) -> PathBuf {
         let own = || volumes::data(&self.shared.layout.volumes(), &self.name);
         self.directory.clone().unwrap_or_else(own)
     }
 
-    /// The containers that run and use it.
+    /// The containers that run and use the volume.
     pub async fn users(&self) -> Vec<ContainerId> {
         let keeper = Keeper { shared: Arc::clone(&self.shared) };
         keeper.volume_users(&self.name, self.directory.clone()).await
     }
 
-    /// The host paths that its running containers mount.
+    /// The host paths that the volume's running containers mount.
     pub async fn mount_sources(&self) -> Vec<PathBuf> {
         let (users, layout) = (self.users().await, self.shared.layout.clone());
         let mounts = users.into_iter().flat_map(move |id| Mounted::of(&layout, id));
@@ -305,7 +305,7 @@ impl HeldVolume {
         .await
     }
 
-    /// Waits until no running container uses it.
+    /// Waits until no running container uses the volume.
     pub async fn is_unused(&self) {
         let mut containers = self.shared.containers.clone();
         loop {
@@ -449,8 +449,11 @@ mod tests {
         let waiting = holds.pass(|| set("db"));
         let mut waiting = std::pin::pin!(waiting);
         let instant = Duration::from_millis(20);
-        assert!(timeout(instant, &mut waiting).await.is_err(), "it waits");
-        assert!(timeout(instant, holds.take("db")).await.is_err(), "so does who wants to have it");
+        assert!(timeout(instant, &mut waiting).await.is_err(), "the container waits for the lock");
+        assert!(
+            timeout(instant, holds.take("db")).await.is_err(),
+            "a second lock request waits too"
+        );
         drop(held);
         drop(waiting.await.unwrap());
         keeper.hold_volume("db").await.unwrap();

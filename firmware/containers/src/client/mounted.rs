@@ -40,8 +40,8 @@ impl Mounted {
         paths.chain(volume_store::mounted(layout, id).into_iter().map(Self::volume)).collect()
     }
 
-    /// Whether the container is inside `held`, a volume name or a directory, or can write to it from
-    /// above. Mounts of the whole host, as monitoring agents have them, do not count.
+    /// Whether this mount is inside `held`, a volume name or a directory, or is a writable parent
+    /// of it. Mounts of the whole host, which monitoring agents use, do not count.
     pub(super) fn overlaps(&self, held: &Path) -> bool {
         let source = Path::new(&self.source);
         source.starts_with(held)

@@ -8,12 +8,12 @@ use super::{Keeper, Shared, hold::HeldVolume, hold::HoldError};
 use crate::{VolumeError, VolumeIdentity, volumes, volumes::About, volumes::relocation};
 
 impl Keeper {
-    /// Lets containers mount a name again that had moved away: the cluster expects it here.
+    /// Allows containers to mount a migrated volume again, because the cluster expects it here.
     pub fn confirm_volume(&self, name: &str) {
         self.shared.holds.has_come(name);
     }
 
-    /// Has the volumes checked and reported again, by touching the directory that `storage` watches.
+    /// Triggers a new volume check and report by touching the directory that `storage` watches.
     pub fn recheck_volumes(&self) {
         let touched = File::open(self.layout().volumes())
             .and_then(|it| it.set_permissions(it.metadata()?.permissions()));
@@ -88,7 +88,7 @@ impl ArrivingVolume {
         self.replaces.then(|| VolumeIdentity::of(&home)).transpose()
     }
 
-    /// Sets its identity. Without one, it becomes a new volume. Blocks.
+    /// Sets the volume's identity. Without one, it becomes a new volume. Blocks.
     ///
     /// # Errors
     /// If the disk fails.
@@ -150,6 +150,6 @@ mod tests {
         let held = keeper.hold_volume("db").await.unwrap();
         assert_eq!(fs::read_to_string(held.path().join("row")).unwrap(), "one");
         drop(held);
-        assert!(keeper.remove_arrival("db").unwrap(), "nothing has used it");
+        assert!(keeper.remove_arrival("db").unwrap(), "the volume is unused");
     }
 }

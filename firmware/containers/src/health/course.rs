@@ -114,7 +114,7 @@ mod tests {
             age = course.next(age);
             ages.push(age);
             course.judge(age, false);
-            assert!(ages.len() < 1_000, "there is a verdict some day");
+            assert!(ages.len() < 1_000, "the container eventually becomes unhealthy");
         }
         (ages, age)
     }
@@ -153,7 +153,7 @@ mod tests {
         }
         assert_eq!(course.health(), Health::Unhealthy);
         course.judge(seconds(5), true);
-        assert_eq!(course.health(), Health::Healthy, "it may recover");
+        assert_eq!(course.health(), Health::Healthy, "an unhealthy container can recover");
     }
 
     #[test]

@@ -32,18 +32,18 @@ const LONGEST_GRACE: Duration = Duration::from_secs(24 * 60 * 60);
 pub(super) struct Container {
     pub(super) state: ContainerState,
     pub(super) order: OrderV1,
-    /// Its PID 1, until that is reaped.
+    /// The container's PID 1, until that is reaped.
     pub(super) pid: Option<Pid>,
     /// The PID and exit code, if PID 1 exited before the helper reported.
     early_end: Option<(Pid, i32)>,
-    /// Whether a helper is starting it or is queued to.
+    /// Whether a helper is starting the container or is queued to.
     pub(super) has_helper: bool,
     pub(super) ring: Ring,
     pub(super) started_at: Timestamp,
     /// A pipe or its terminal, kept open so that the container does not read EOF.
     pub(super) stdin: Option<OwnedFd>,
     pub(super) kill_at: Option<Instant>,
-    /// The grace period of a stop that was requested before it was running.
+    /// The grace period of a stop that was requested before the container was running.
     stop_wish: Option<Duration>,
     pub(super) cleaning: Option<Cleaning>,
     /// Pending start and remove requests.
@@ -77,7 +77,7 @@ impl Container {
         [self.kill_at, cleaning].into_iter().flatten().min()
     }
 
-    /// Whether it has no process, no helper, and nothing to clean.
+    /// Whether the container has no process, no helper, and nothing to clean.
     pub(super) fn is_at_rest(&self) -> bool {
         self.pid.is_none() && !self.has_helper && self.cleaning.is_none()
     }
@@ -239,7 +239,7 @@ impl State {
         let Some(container) = self.containers.get_mut(&id) else { return };
         container.has_helper = false;
         container.stdin = None;
-        // Its process, if any, would wait forever to be started.
+        // The container's process, if any, would wait forever to be started.
         container.signal(libc::SIGKILL);
         container.early_end = None;
         if !matches!(container.state, ContainerState::Starting) {

@@ -55,7 +55,7 @@ pub(super) struct Helper {
     control: OwnedFd,
     subject: Subject,
     has_reported: bool,
-    /// When it is killed.
+    /// The time at which the helper is killed.
     pub(super) deadline: Instant,
 }
 

@@ -98,7 +98,7 @@ impl State {
         }
     }
 
-    /// When `watch_life` has something to do.
+    /// The next deadline for `watch_life`.
     pub(super) fn life_deadline(&self) -> Option<Instant> {
         let hung = self.life.hung_at().filter(|_| self.ending.is_none());
         let feed = self.options.watchdog.as_ref().map(|_| self.life.feed_at);

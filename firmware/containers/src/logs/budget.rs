@@ -132,6 +132,6 @@ mod tests {
         assert_eq!([ended.len(), crashed.len(), quiet.len()], [0, 2, 140]);
         assert!(flood.len() > 600 && flood.iter().copied().eq(flood[0]..3_000));
         let end = tokio::time::timeout(Duration::from_secs(10), open("ended").next()).await;
-        assert!(matches!(end, Ok(Ok(None))), "nobody waits for more of it");
+        assert!(matches!(end, Ok(Ok(None))), "a follower of the evicted log ends");
     }
 }

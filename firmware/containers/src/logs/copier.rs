@@ -27,13 +27,13 @@ use super::{
 /// Lines that arrive within this time are copied together.
 const BATCH_INTERVAL: Duration = Duration::from_millis(200);
 const SYNC_INTERVAL: Duration = Duration::from_secs(5);
-/// The least time between two saved failures of one group. It bounds the wear of a crash loop, and
-/// is shorter than the default task history lasts at the default restart delay.
+/// The minimum time between two saved failures of one group. It bounds the wear of a crash loop,
+/// and is shorter than the default task history lasts at the default restart delay.
 const FAILURE_INTERVAL: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait for a retry, in retry intervals.
 const MAX_BACKOFF: u32 = 10;
-/// A server that only restarts causes no health warning.
+/// Failed attempts before a health warning, so that a server restart does not cause one.
 const ATTEMPTS_BEFORE_WARNING: u32 = 3;
 
 type Warnings = watch::Sender<BTreeMap<PathBuf, String>>;

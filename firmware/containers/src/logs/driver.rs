@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::syslog::options::{LogSource, Syslog};
 
-/// The least that is saved of a log, whatever its options say.
+/// The minimum size limit of a saved log, regardless of its options.
 const MIN_BYTES: u64 = 4096;
 
 /// Where the daemon copies a log.

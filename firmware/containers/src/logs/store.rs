@@ -29,7 +29,7 @@ use crate::Layout;
 /// The extensions of queue entries.
 const ROUTE: &str = "route";
 const FAILURE: &str = "failure";
-/// What is saved of a failed container. The longest record fits.
+/// The limits on a failed container's saved output. The longest record fits.
 const LAST_LINES: usize = 100;
 const LAST_BYTES: usize = LINE_BYTES + record::HEAD;
 /// Logs leave this much of the data disk free.
@@ -122,7 +122,7 @@ impl LogStore {
         }
     }
 
-    /// Removes what is saved and queued of a log.
+    /// Removes a log's saved segments and queue entries.
     pub fn remove(&self, log: &Path) -> io::Result<()> {
         let mut was_queued = false;
         for kind in [ROUTE, FAILURE] {
@@ -168,7 +168,7 @@ impl LogStore {
         }
     }
 
-    /// Appends what is new in a ring to its saved log, and keeps that within `limit` bytes.
+    /// Appends a ring's new records to its saved log, and keeps that within `limit` bytes.
     pub(super) fn copy(&self, log: &Path, limit: u64) -> io::Result<()> {
         let _writing = lock();
         if !self.entry(log, ROUTE).exists() {
@@ -215,7 +215,7 @@ impl LogStore {
             bramble_durable::write(&segment(&saved, failure.segment), &failure.records)?;
             prune(&saved, 0)?;
         }
-        // The container can have failed again in the meantime.
+        // The container may have failed again in the meantime.
         if load::<Failure>(&entry).is_some_and(|it| it.segment == failure.segment) {
             if_exists(fs::remove_file(entry))?;
         }

@@ -19,7 +19,7 @@ use tokio::{
 use self::options::{Address, Syslog};
 use super::position::Position;
 
-/// For connecting, and for sending one message.
+/// The timeout for connecting and for sending one message.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// An unused connection is closed, because a server that lost power would silently drop its next
 /// lines.

@@ -164,7 +164,7 @@ fn close_all_but(kept: RawFd) -> nix::Result<()> {
     const FIRST: RawFd = 3;
     for (first, last) in [(FIRST, kept - 1), (kept + 1, RawFd::MAX)] {
         if first <= last {
-            // SAFETY: this process uses none of them from here on, and ends without closing them
+            // SAFETY: this process uses none of them from here on, and exits without closing them
             // again.
             Errno::result(unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) })?;
         }

@@ -15,7 +15,7 @@ pub(crate) struct Instruction {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Allow,
-    /// It fails with this error number.
+    /// The call fails with this errno.
     Refuse(u16),
     /// Depends on the low 32 bits of the first argument, which are all that the kernel reads.
     ByArgument(&'static [Case]),

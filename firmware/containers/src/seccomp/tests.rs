@@ -57,7 +57,7 @@ fn every_number_gets_the_verdict_of_its_rule() {
             let expected = match verdict {
                 filter::Verdict::Allow => ALLOWED,
                 filter::Verdict::Refuse(error) => refused(*error),
-                // The argument is 0, which both let through.
+                // The argument is 0, which both verdicts allow.
                 filter::Verdict::ByArgument(_) | filter::Verdict::Without(_) => ALLOWED,
             };
             assert_eq!(run(&program, architecture.audit, number, 0), expected, "{number}");

@@ -44,7 +44,7 @@ pub(super) fn effective(
     })
 }
 
-/// The capabilities that this process can give; all if the kernel does not report them.
+/// The capabilities that this process can grant; all if the kernel does not report them.
 pub(super) fn own() -> CapabilitySet {
     capabilities(None).map_or(CapabilitySet::all(), |sets| sets.permitted)
 }
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lists_are_read_as_docker_reads_them() {
+    fn add_and_drop_lists_behave_as_in_docker() {
         assert_eq!(of(&[], &[]).bits(), 0xa804_25fb, "CapBnd of a Docker container");
         assert!(of(&["NET_ADMIN"], &[]).contains(CapabilitySet::NET_ADMIN));
         assert!(!of(&[], &["cap_chown"]).contains(CapabilitySet::CHOWN));

@@ -19,7 +19,7 @@ pub(crate) struct HostFiles {
     pub(crate) hosts: String,
     /// `/etc/hostname`
     pub(crate) hostname: String,
-    /// `/etc/resolv.conf`; `None` takes the node's.
+    /// `/etc/resolv.conf`; `None` uses the node's.
     pub(crate) resolv_conf: Option<String>,
 }
 

@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn signals_are_known_by_name_and_number() {
+    fn signals_are_parsed_by_name_and_number() {
         for text in ["SIGTERM", "TERM", "term", "15"] {
             assert_eq!(signal_number(text), Some(15), "{text}");
         }

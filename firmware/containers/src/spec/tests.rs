@@ -47,7 +47,7 @@ fn texts(list: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn libcontainer_can_read_what_is_written() {
+fn libcontainer_can_parse_the_specification() {
     let written = written(|_| {});
     let spec: libcontainer::oci_spec::runtime::Spec =
         serde_json::from_value(written.config).unwrap();
@@ -80,7 +80,7 @@ fn variables_are_replaced_and_unset() {
 }
 
 #[test]
-fn a_volume_without_a_name_is_the_containers_own() {
+fn an_anonymous_volume_belongs_to_its_container() {
     let kind = MountKind::Volume {
         name: String::new(),
         labels: Labels::new(),

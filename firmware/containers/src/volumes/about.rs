@@ -28,17 +28,17 @@ pub struct BackupRecord {
     pub file: String,
     /// Its size in bytes.
     pub bytes: u64,
-    /// Why the last try failed, if it did.
+    /// The error of the last attempt, if it failed.
     pub error: Option<String>,
 }
 
 impl BackupRecord {
-    /// Reads it from a volume's directory, if there is one.
+    /// Reads the record from a volume's directory, if there is one.
     pub(crate) fn read(home: &Path) -> Option<Self> {
         load(&home.join(BACKUP), "the volume's last backup is not shown until the next one").ok()?
     }
 
-    /// Writes it into a volume's directory, in the place of an earlier one.
+    /// Writes the record to a volume's directory, replacing any earlier one.
     pub(crate) fn write(&self, home: &Path) -> io::Result<()> {
         bramble_durable::write(&home.join(BACKUP), &serde_json::to_vec(self)?)
     }
@@ -48,21 +48,21 @@ impl BackupRecord {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct About {
-    /// Labels on it.
+    /// The volume's labels.
     pub(crate) labels: Labels,
-    /// The driver's options: what is mounted there, if anything is.
+    /// The driver options, which specify the mount source, if any.
     pub(crate) options: Labels,
-    /// When it was made.
+    /// The creation time.
     pub(crate) created_at: Timestamp,
 }
 
 impl About {
-    /// A volume that is made now.
+    /// The metadata of a new volume.
     pub(crate) fn new(labels: Labels, options: Labels) -> Self {
         Self { labels, options, created_at: now() }
     }
 
-    /// Reads it from a volume's directory. Returns the default if it is unreadable.
+    /// Reads the metadata from a volume's directory. Returns the default if it is unreadable.
     pub(crate) fn read(home: &Path) -> Self {
         load(&home.join(FILE), LOST).ok().flatten().unwrap_or_default()
     }
@@ -77,7 +77,8 @@ impl About {
         }
     }
 
-    /// Writes it into a volume's directory. Only root reads it: options may hold passwords.
+    /// Writes the metadata into a volume's directory. Only root reads it: options may hold
+    /// passwords.
     pub(super) fn write(&self, home: &Path) -> io::Result<()> {
         bramble_durable::write_with_mode(&home.join(FILE), &serde_json::to_vec(self)?, 0o600)
     }

@@ -1,4 +1,4 @@
-//! Copies a directory of an image into a new volume, following no link.
+//! Copies a directory of an image into a new volume, without following symlinks.
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +30,7 @@ const OPEN: OFlags = OFlags::NOFOLLOW.union(OFlags::CLOEXEC);
 
 struct Copier<'a> {
     root: &'a OwnedFd,
-    /// By the source's device and inode, the copies of files with several names.
+    /// The copies of hard-linked files, keyed by the source's device and inode.
     linked: BTreeMap<(u64, u64), PathBuf>,
     buffer: Vec<u8>,
 }
@@ -137,7 +137,7 @@ impl Copier<'_> {
             last_modification: time(stat.st_mtime, stat.st_mtime_nsec),
         };
         match utimensat(CWD, &target, &times, AtFlags::empty()) {
-            // Not every file system has times for links.
+            // Not every file system supports timestamps on symlinks.
             Err(_) if is_link => Ok(()),
             result => Ok(result?),
         }

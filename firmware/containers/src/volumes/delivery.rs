@@ -34,11 +34,11 @@ const STAGING: &str = ".bramble-delivery";
 /// Whether a volume needs a content image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeliveryStatus {
-    /// It has received this image.
+    /// The volume has received this image.
     Current,
-    /// It has other files, on which a task can run if the image is lost.
+    /// The volume has other files, on which a task can run if the image is lost.
     Outdated,
-    /// It is empty, or its first delivery was interrupted.
+    /// The volume is empty, or its first delivery was interrupted.
     Required,
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Reads the record. Without one, the attributes still tell which files were delivered.
+    /// Reads the record. Without one, the attributes still show which files were delivered.
     pub(crate) fn read(home: &Path) -> Self {
         let effect = "the volume is intact, but a deployment may skip or restore some stack files";
         load(&home.join(RECORD), effect).ok().flatten().unwrap_or_default()

@@ -76,13 +76,13 @@ pub enum OptionError {
          `replicas` and `size` work only together, in a service or `volume create`"
     )]
     Unknown {
-        /// Its name.
+        /// The option's name.
         name: String,
     },
     /// A required option is missing.
     #[error("missing required option: {name:?}")]
     Missing {
-        /// Its name.
+        /// The option's name.
         name: &'static str,
     },
 }
@@ -96,7 +96,7 @@ pub enum MountError {
     /// The server's name does not resolve.
     #[error("cannot resolve the server name {host}")]
     Server {
-        /// Its name.
+        /// The server's host name.
         host: String,
         /// The cause.
         #[source]
@@ -105,10 +105,10 @@ pub enum MountError {
     /// The kernel does not know the file system.
     #[error("this node's kernel does not support the file system `{kind}`")]
     Kind {
-        /// Its name.
+        /// The file system type.
         kind: String,
     },
-    /// The kernel refused, or the server did.
+    /// The kernel or the server rejected the mount.
     #[error("cannot mount {device}")]
     Refused {
         /// The mount source.
@@ -126,13 +126,13 @@ pub enum MountError {
         /// The accepted UUIDs.
         uuid: String,
     },
-    /// Several devices have it, as after cloning a disk.
+    /// Several devices have the UUID, as after cloning a disk.
     #[error("several disks match it ({devices}): disconnect all but one")]
     SeveralDisks {
-        /// Their paths.
+        /// The device paths.
         devices: String,
     },
-    /// The record of its disks cannot be read or written.
+    /// The record of the volume's disks cannot be read or written.
     #[error("cannot access the record of its disk")]
     Uuids(#[source] io::Error),
     /// The mount is in use.
@@ -184,7 +184,7 @@ impl Device {
         Ok(Some(Self { kind, device, flags, options: others.join(",") }))
     }
 
-    /// Mounts it for the volume in `home`, which is bound to that disk from then on.
+    /// Mounts the device for the volume in `home`, which is bound to that disk from then on.
     pub(super) fn mount(
         mut self,
         layout: &Layout,
@@ -316,7 +316,7 @@ pub(super) fn unmount(target: &Path) -> Result<(), MountError> {
     }
 }
 
-/// Whether something is mounted there.
+/// Whether `path` is a mount point.
 pub(super) fn is_mounted(path: &Path) -> io::Result<bool> {
     let state = statx(CWD, path, AtFlags::NO_AUTOMOUNT, StatxFlags::empty())?;
     Ok(state.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_those_of_dockers_driver() {
+    fn options_match_dockers_local_driver() {
         let device = Device::of(&options(&[
             ("type", "nfs"),
             ("device", ":/films"),

@@ -19,12 +19,12 @@ pub(crate) enum Location {
     Device(String),
     /// No device has one of these UUIDs.
     Missing(String),
-    /// Each of these devices has one.
+    /// Each of these devices has an accepted UUID.
     Several(String),
 }
 
-/// What the option `device` of the volume in `home` means now. Other sources than disks are
-/// returned as they are.
+/// Resolves the `device` option of the volume in `home`. Sources other than disks are returned
+/// unchanged.
 pub(crate) fn resolve(home: &Path, device: &str) -> io::Result<Location> {
     let wanted = match device.strip_prefix("UUID=") {
         Some(uuid) => uuid.replace(['-', '"'], "").to_lowercase(),
@@ -46,7 +46,7 @@ pub(crate) fn resolve(home: &Path, device: &str) -> io::Result<Location> {
     })
 }
 
-/// Adds the disk that has this device name now to those of a volume.
+/// Adds the disk that currently has this device name to a volume's accepted disks.
 pub(crate) fn accept(home: &Path, device: &str) -> io::Result<()> {
     let known = accepted(home)?.unwrap_or_default();
     match uuid(device).filter(|found| known.lines().all(|uuid| uuid != found)) {

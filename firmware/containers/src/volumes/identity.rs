@@ -11,14 +11,14 @@ const FILE: &str = "identity.json";
 /// Which volume a directory holds, and which copy of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeIdentity {
-    /// The volume. It stays the same when the volume is moved or restored in place.
+    /// The volume's ID. It stays the same when the volume is moved or restored in place.
     pub id: VolumeId,
-    /// The copy.
+    /// Identifies the copy.
     pub epoch: u64,
 }
 
 impl VolumeIdentity {
-    /// Reads it from a volume's directory, and generates it on first use.
+    /// Reads the identity from a volume's directory, and generates it on first use.
     pub(crate) fn of(home: &Path) -> io::Result<Self> {
         if let Some(identity) = Self::read(home)? {
             return Ok(identity);
@@ -41,7 +41,7 @@ impl VolumeIdentity {
         let mut bits = [0; 16];
         getrandom::fill(&mut bits).map_err(|error| io::Error::other(error.to_string()))?;
         let identity = Self { id: VolumeId::from_random(u128::from_le_bytes(bits)), epoch: 0 };
-        // A volume that the cluster has heard of must still exist after a power cut.
+        // A volume that was reported to the cluster must still exist after a power cut.
         home.parent().map_or(Ok(()), bramble_durable::sync_directory)?;
         identity.write(home).map(|()| identity)
     }

@@ -21,8 +21,8 @@ pub fn parse_directory_mode(text: &str) -> Option<u32> {
     u32::from_str_radix(text, 8).ok().filter(|mode| (0o700..=0o777).contains(mode))
 }
 
-/// Creates `subpath`, and sets the mode of each directory on the way that is still as it was
-/// created. The state decides, because replication and other operations create volumes too.
+/// Creates `subpath`, and sets the mode of each directory along it that is unchanged since its
+/// creation. The state decides, because replication and other operations create volumes too.
 pub(super) fn apply(root: &Path, subpath: &str, mode: u32) -> io::Result<()> {
     let ends = subpath.match_indices('/').map(|(end, _)| end).chain([subpath.len()]);
     for path in [0].into_iter().chain(ends).map(|end| &subpath[..end]) {

@@ -56,7 +56,7 @@ mod tests {
     };
 
     #[test]
-    fn a_volume_arrives_whole_or_not_at_all() {
+    fn a_migrated_volume_is_stored_atomically() {
         let base = tempfile::tempdir().unwrap();
         let volumes = base.path();
         let arrive = |text: &str| {

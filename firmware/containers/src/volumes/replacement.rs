@@ -283,7 +283,7 @@ impl Replacement {
         if self.has_mount()? { Err(unsuitable(reason)) } else { Ok(()) }
     }
 
-    /// What a switch renames, and where to.
+    /// The source and destination of a switch's rename.
     fn pair(&self) -> io::Result<(PathBuf, PathBuf)> {
         Ok(match &self.home {
             Some(home) if self.has(CREATES)? => (self.file(NEW), home.clone()),

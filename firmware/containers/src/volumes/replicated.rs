@@ -1,8 +1,9 @@
 //! The directory of a replicated volume.
 //!
 //! Its `data` is a symbolic link to a subdirectory of the mounted image. While the image is not
-//! mounted the link dangles, so nothing can write to a stand-in. Conversions exchange the link and
-//! a plain directory in one rename, after the cluster has recorded which of them has the data.
+//! mounted the link dangles, so nothing can write to the node's own disk instead. Conversions
+//! exchange the link and a plain directory in one rename, after the cluster has recorded which of
+//! them has the data.
 
 use std::{
     fs::{self, File},
@@ -50,9 +51,9 @@ pub struct ReplicatedDirectory {
 pub enum Backing {
     /// The volume is not replicated, or does not exist.
     Plain,
-    /// Its image is mounted.
+    /// The volume's image is mounted.
     Mounted,
-    /// Its image is not mounted, or the cluster has yet to record that.
+    /// The volume's image is not mounted, or the cluster has yet to record that.
     Unmounted,
 }
 
@@ -135,7 +136,7 @@ impl ReplicatedDirectory {
         bramble_durable::write(&home.join(IMPORTED), b"")
     }
 
-    /// Makes the volume's name lead to the image, and deletes the plain files that it replaces.
+    /// Makes the volume's name resolve to the image, and deletes the plain files that it replaces.
     /// Call it only once the cluster has recorded the import.
     pub fn link(&self, volume: &VolumeCopy) -> io::Result<()> {
         let home = self.home(&volume.name)?;
@@ -164,7 +165,8 @@ impl ReplicatedDirectory {
             // A long link has a block of its own.
             syncfs(File::open(staging)?)?;
             let _lock = lock(&home)?;
-            // First, or an adopted directory could be mounted over the image's files.
+            // Done first, because an adopted directory could otherwise be mounted over the image's
+            // files.
             let mut about = About { options: Labels::new(), ..About::read(&home) };
             // An import adds a label.
             about.labels.extend(volume.labels.clone());
@@ -272,7 +274,7 @@ pub(crate) fn confirm_writes(home: &Path) -> io::Result<()> {
     }
 }
 
-/// The mount point that a volume's link leads into. An administrator's own link does not count.
+/// The mount point that a volume's link points into. An administrator's own link does not count.
 pub(crate) fn mount_point(home: &Path) -> Option<PathBuf> {
     let target = fs::read_link(home.join(DATA)).ok()?;
     let point = target.parent()?;

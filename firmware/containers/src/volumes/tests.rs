@@ -66,7 +66,7 @@ fn a_volume_with_files_is_left_alone_and_an_empty_one_is_filled() {
     assert!(data(&volumes, "used").join("own").exists());
     assert!(data(&volumes, "empty").join("of-image").exists());
     assert_eq!([files("used"), files("empty"), files("bare"), files("none")], [1, 1, 0, 0]);
-    assert_eq!(fs::read_dir(&volumes).unwrap().count(), 4, "nothing unfinished stays");
+    assert_eq!(fs::read_dir(&volumes).unwrap().count(), 4, "no temporary files remain");
 }
 
 #[test]

@@ -14,12 +14,12 @@ async fn an_attachment_forwards_every_byte_both_ways() {
     let mut request = board.shell(1, "cat; echo end >&2");
     request.spec.has_open_stdin = true;
     let id = request.id;
-    // Before the start, so that nothing is missed.
+    // Attach before the start, so that no output is missed.
     let mut attachment = keeper.attach(id).await.unwrap();
     keeper.create(request).await.unwrap();
     keeper.start(id).await.unwrap();
     let Some(Attached::Input(mut input)) = attachment.next().await.unwrap() else {
-        panic!("its input comes first");
+        panic!("stdin must be the first item");
     };
     let text = b"0123456789\n".repeat(100_000);
     let (typed, typist) = (text.clone(), keeper.clone());
@@ -41,7 +41,10 @@ async fn an_attachment_forwards_every_byte_both_ways() {
     assert!(output == text, "{} of {} bytes came back", output.len(), text.len());
     assert_eq!(errors, b"end\n");
     assert_eq!(ended(&keeper, id).await.code, 0);
-    assert!(keeper.attach(id).await.unwrap().next().await.unwrap().is_none(), "it has ended");
+    assert!(
+        keeper.attach(id).await.unwrap().next().await.unwrap().is_none(),
+        "the container has exited"
+    );
     keeper.remove(id).await.unwrap();
     board.assert_clean().await;
 }

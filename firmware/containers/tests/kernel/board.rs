@@ -23,7 +23,7 @@ use nix::{
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 
-/// How long anything may take before a test fails.
+/// The timeout for any step of a test.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 const STAND_IN: &str = env!("CARGO_BIN_EXE_bramble-stand-in");
 
@@ -121,7 +121,9 @@ impl Board {
         loop {
             match Keeper::connect(&self.layout.socket()).await {
                 Ok(keeper) => return keeper,
-                Err(error) if begin.elapsed() > PATIENCE => panic!("no keeper: {error:?}"),
+                Err(error) if begin.elapsed() > PATIENCE => {
+                    panic!("failed to connect to the supervisor: {error:?}")
+                }
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
             }
         }
@@ -254,7 +256,10 @@ pub(crate) async fn ended(keeper: &Keeper, id: ContainerId) -> ContainerExit {
     let wait = containers.wait_for(|all| {
         all.get(&id).is_some_and(|status| matches!(status.state, ContainerState::Exited(_)))
     });
-    let all = tokio::time::timeout(PATIENCE, wait).await.expect("it does not end").unwrap();
+    let all = tokio::time::timeout(PATIENCE, wait)
+        .await
+        .expect("timed out waiting for the exit")
+        .unwrap();
     match all[&id].state {
         ContainerState::Exited(exit) => exit,
         ref state => panic!("{state:?}"),

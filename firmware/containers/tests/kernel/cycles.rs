@@ -41,7 +41,7 @@ async fn two_hundred_cycles_in_parallel_leave_nothing_behind() {
     assert_eq!(keeper.list(), []);
     board.assert_clean().await;
     let files = std::fs::read_dir(format!("/proc/{}/fd", board.keeper.id())).unwrap().count();
-    assert!(files < 20, "the keeper holds {files} files");
+    assert!(files < 20, "the supervisor has {files} open files");
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Real containers on a real kernel. Needs root.
 
-#![expect(clippy::tests_outside_test_module, reason = "this whole program is tests")]
+#![expect(clippy::tests_outside_test_module, reason = "this crate contains only tests")]
 
 mod attachments;
 mod board;

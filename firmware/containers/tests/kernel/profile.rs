@@ -76,7 +76,7 @@ async fn a_privileged_container_can_create_nested_cgroups() {
     let id = request.id;
     assert_eq!(output(&keeper, request).await.1, "made\n");
     let systemd = std::path::Path::new("/sys/fs/cgroup/systemd/own");
-    assert!(!systemd.exists(), "it is the board's systemd that has this one");
+    assert!(!systemd.exists(), "this hierarchy belongs to the host's systemd");
     keeper.remove(id).await.unwrap();
     board.assert_clean().await;
 }
@@ -177,11 +177,11 @@ async fn environment_hostname_and_hosts_match_the_request() {
         assert!(log.contains(line), "{line:?} in {log}");
     }
     let plain = output(&keeper, board.shell(2, "hostname")).await.1;
-    assert_eq!(plain.trim().len(), 12, "the beginning of its id: {plain}");
+    assert_eq!(plain.trim().len(), 12, "expected the ID prefix: {plain}");
 }
 
 #[tokio::test]
-async fn a_read_only_container_writes_only_where_it_may() {
+async fn a_read_only_container_writes_only_to_writable_mounts() {
     let board = Board::start();
     let keeper = board.connect().await;
     let line = "touch /etc/x; touch /tmp/x && echo tmpfs; df /tmp | tail -1; stat -c %a /tmp; \
@@ -255,7 +255,7 @@ async fn a_container_has_the_requested_limits() {
 }
 
 #[tokio::test]
-async fn stop_signal_and_grace_period_are_kept() {
+async fn stop_signal_and_grace_period_are_honoured() {
     let board = Board::start();
     let keeper = board.connect().await;
     let polite = "trap 'echo stopping; exit 5' USR1; echo ready; while true; do usleep 5000; done";
@@ -340,7 +340,7 @@ async fn an_exec_has_its_containers_namespaces_and_restrictions() {
         assert!(!first.is_empty() && own == first, "{about}: {first}\n{own}");
     }
     let (_, open) = exec(&keeper, id, "ls /proc/self/fd").await;
-    assert_eq!(open, "0\n1\n2\n3\n", "standard streams, and what `ls` opens itself");
+    assert_eq!(open, "0\n1\n2\n3\n", "only the standard streams and the directory that `ls` opens");
 }
 
 #[tokio::test]
@@ -370,7 +370,7 @@ async fn an_exec_reports_an_invalid_working_directory() {
 async fn a_non_root_user_can_open_dev_stdout_and_dev_stderr() {
     let board = Board::start();
     let keeper = board.connect().await;
-    // As the images of nginx and many others do with their logs.
+    // nginx and many other images log to these paths.
     let line = "echo out > /dev/stdout; echo error > /dev/stderr";
     for (number, has_terminal) in [(1, false), (2, true)] {
         let request = with(board.shell(number, line), |spec| {

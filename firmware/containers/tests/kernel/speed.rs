@@ -31,7 +31,7 @@ async fn fifty_containers_start_quickly_with_little_supervisor_memory() {
     let (memory, children) = cost(&board);
     println!("{CONTAINERS} containers in {took:?}; the keeper: {memory_before} -> {memory} kB");
     assert!(took.as_secs() < 10, "{took:?}");
-    assert_eq!(children, children_before + 50, "no process but the containers'");
+    assert_eq!(children, children_before + 50, "only container processes remain");
     assert!(memory < memory_before + 2_048, "{memory_before} -> {memory} kB");
 }
 

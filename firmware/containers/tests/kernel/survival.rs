@@ -39,12 +39,12 @@ async fn a_daemon_killed_fifty_times_loses_no_container_line_or_exit_code() {
     for number in 1..=CONTAINERS {
         let id = ContainerId::from_random(number);
         let exit = ended(&keeper, id).await;
-        assert_eq!(exit.code, i32::try_from(number % 100).unwrap(), "of {number}");
+        assert_eq!(exit.code, i32::try_from(number % 100).unwrap(), "container {number}");
         let expected: String = (0..LINES).map(|line| format!("{number} line {line}\n")).collect();
         assert_eq!(log(&keeper, id).await, expected);
         follow_new(&keeper, &mut followers);
         let followed = followers.remove(&id).unwrap().await.unwrap();
-        assert_eq!(followed, expected, "as followed");
+        assert_eq!(followed, expected, "the followed log");
     }
     // Stop the daemon, which may still be restarting and would recreate the containers.
     kill(wait_for_daemon(&board).await, Signal::SIGSTOP).unwrap();
@@ -72,10 +72,10 @@ async fn a_hung_daemon_is_replaced_and_its_containers_keep_running() {
     let hung = wait_for_daemon(&board).await;
     kill(hung, Signal::SIGSTOP).unwrap();
     while wait_for_daemon(&board).await == hung {
-        assert!(begin.elapsed() < PATIENCE, "the daemon hangs for ever");
+        assert!(begin.elapsed() < PATIENCE, "the hung daemon was not replaced");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert_eq!(keeper.list(), before, "the container knows nothing of it");
+    assert_eq!(keeper.list(), before, "the container is unaffected");
     kill(wait_for_daemon(&board).await, Signal::SIGSTOP).unwrap();
     keeper.remove(id).await.unwrap();
 }
@@ -102,12 +102,12 @@ async fn a_task_is_killed_when_its_lease_expires() {
         let status = list.find(|status| status.owner.task() == Some(task)).unwrap();
         matches!(status.state, ContainerState::Running { .. })
     };
-    assert!(is_running(leased), "it was told so several times");
+    assert!(is_running(leased), "the lease was renewed several times");
     // From here on the daemon hangs.
     let last_word = Instant::now();
     assert_eq!(ended(&keeper, ContainerId::from(leased)).await.code, 137);
     println!("last word -> ended: {:?}", last_word.elapsed());
-    assert!(is_running(other), "it may run twice");
+    assert!(is_running(other), "a task without a lease keeps running");
 }
 
 /// Follows the log of every container that is not followed yet, to its end.
@@ -140,7 +140,7 @@ async fn wait_for_daemon(board: &Board) -> Pid {
                 return Pid::from_raw(child.try_into().unwrap());
             }
         }
-        assert!(begin.elapsed() < PATIENCE, "the keeper does not restart its daemon");
+        assert!(begin.elapsed() < PATIENCE, "the supervisor did not restart the daemon");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
@@ -194,10 +194,10 @@ async fn an_administrators_mount_below_the_data_directory_is_kept() {
     board.keeper.wait().unwrap();
     board.restart();
     drop(board.connect().await);
-    assert!(volumes.join("precious").exists(), "at the start of a keeper");
+    assert!(volumes.join("precious").exists(), "after supervisor startup");
     board.signal_keeper(Signal::SIGTERM);
     assert!(board.keeper.wait().unwrap().success());
-    assert!(volumes.join("precious").exists(), "at its end");
+    assert!(volumes.join("precious").exists(), "after supervisor shutdown");
     for mount in [volumes, own.join("rootfs")] {
         nix::mount::umount(&mount).unwrap();
     }

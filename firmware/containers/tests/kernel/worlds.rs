@@ -54,7 +54,7 @@ async fn an_exec_is_in_its_containers_unified_cgroup() {
     }
     let (_, text) =
         exec(&keeper, id, "cat /proc/self/cgroup; cat /sys/fs/cgroup/cgroup.procs").await;
-    assert!(text.contains("0::/\n1\n"), "beside its first process: {text}");
+    assert!(text.contains("0::/\n1\n"), "in the cgroup of PID 1: {text}");
     // `sleep` is PID 1, which ignores signals that it does not handle.
     keeper.signal(id, 9).await.unwrap();
     board.signal_keeper(Signal::SIGTERM);

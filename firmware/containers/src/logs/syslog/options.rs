@@ -11,7 +11,7 @@ const OPTIONS: &str = "syslog-address syslog-facility syslog-format syslog-tls-c
     syslog-tls-cert syslog-tls-key syslog-tls-skip-verify tag max-size max-file \
     labels labels-regex env env-regex mode max-buffer-size \
     cache-disabled cache-max-size cache-max-file cache-compress";
-/// In the order of their codes.
+/// The facility names, in the order of their codes.
 const FACILITIES: &str = "kern user mail daemon auth syslog lpr news uucp cron authpriv ftp \
     12 13 14 15 local0 local1 local2 local3 local4 local5 local6 local7";
 const SEVERITY_ERROR: usize = 3;
@@ -22,13 +22,13 @@ const MAX_TAG_BYTES: usize = 1024;
 /// The container that a tag template describes.
 #[derive(Debug, Clone, Default)]
 pub struct LogSource {
-    /// Its full ID.
+    /// The container's full ID.
     pub id: String,
-    /// Its name.
+    /// The container's name.
     pub name: String,
-    /// Its image's ID.
+    /// The image ID.
     pub image_id: String,
-    /// Its image's name.
+    /// The image name.
     pub image_name: String,
 }
 

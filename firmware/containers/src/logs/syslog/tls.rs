@@ -51,7 +51,7 @@ fn config(options: &TlsOptions) -> io::Result<ClientConfig> {
     Ok(config)
 }
 
-/// At least one object. Errors do not quote the file, which can hold a key.
+/// Reads at least one PEM object. Errors do not quote the file, which can hold a key.
 fn read_pem<T: PemObject>(path: &Path) -> io::Result<Vec<T>> {
     let failed =
         |reason: String| io::Error::other(format!("cannot read {}: {reason}", path.display()));

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::*;
 
-/// The unified hierarchy, wherever this machine has it.
+/// The mount point of the unified hierarchy on this host.
 fn unified() -> PathBuf {
     let hybrid = PathBuf::from("/sys/fs/cgroup/unified");
     if hybrid.is_dir() { hybrid } else { PathBuf::from("/sys/fs/cgroup") }
@@ -21,7 +21,7 @@ fn the_filter_is_enforced_on_each_access() {
     assert!(nix::unistd::geteuid().is_root(), "this test makes a cgroup and must run as root");
     let cgroup = unified().join(format!("bramble-test-devices-{}", std::process::id()));
     fs::create_dir(&cgroup).unwrap();
-    // kmsg may be written, and not read.
+    // kmsg is writable but not readable.
     let rule = json!({ "allow": true, "type": "c", "major": 1, "minor": 11, "access": "w" });
     attach_at(&cgroup, &[Rule::read(&serde_json::from_value(rule).unwrap()).unwrap()]).unwrap();
     let folder = tempfile::tempdir_in("/dev").unwrap();

@@ -13,7 +13,7 @@ use crate::volumes::subpath::open;
 
 const SET_ID_BITS: u32 = 0o6000;
 
-/// What a path has after the delivery.
+/// The owner and mode of a path after the delivery.
 pub(super) fn merged(file: &Comparison) -> Access {
     let new = file.new.access;
     let Some(Entry { kind, access: current, last_sent, .. }) = &file.current else {
@@ -59,7 +59,8 @@ pub(super) fn update(root: &File, file: &Comparison) -> io::Result<()> {
         merged.set(&handle)?;
     }
     match file.new.access.record(&handle) {
-        // An immutable file or a share may refuse attributes. The volume's record has the same.
+        // An immutable file or a share may refuse attributes. The volume's record holds the same
+        // values.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         result => result,
     }

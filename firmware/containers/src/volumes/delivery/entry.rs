@@ -1,4 +1,4 @@
-//! What a delivery needs to know about one path.
+//! The metadata of one path in a delivery.
 
 use std::{
     ffi::CString,
@@ -26,7 +26,7 @@ const ACCESS_ATTRIBUTE: &str = "user.bramble.access";
 pub(super) struct Entry {
     pub(super) kind: Kind,
     pub(super) access: Access,
-    /// The access that an earlier delivery noted on it.
+    /// The owner and mode that an earlier delivery recorded on the file.
     pub(super) last_sent: Option<Access>,
     /// The mark that an earlier delivery left on the file.
     pub(super) attribute: Option<String>,
@@ -38,7 +38,7 @@ pub(super) enum Kind {
     File {
         digest: String,
         is_empty: bool,
-        /// Whether it contains a NUL byte.
+        /// Whether the file contains a NUL byte.
         is_binary: bool,
     },
     Link(CString),
@@ -107,7 +107,7 @@ impl Entry {
         format!("{:o} {}", self.access.mode, self.content())
     }
 
-    /// Whether it has the content that a mark names, in any mode.
+    /// Whether the file has the content that a mark names, in any mode.
     pub(super) fn matches(&self, mark: &str) -> bool {
         mark.split_once(' ').is_some_and(|(_, content)| content == self.content())
     }

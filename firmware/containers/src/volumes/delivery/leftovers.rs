@@ -1,8 +1,9 @@
 //! Handles the delivered files that a content image no longer has.
 //!
-//! A stack can seed a volume with data and then drop its own copy, so a missing file is no request to
-//! delete it. Only a return to an earlier image, as in a rollback, removes files: the text files that
-//! were added since, unless a service has modified any of the additions. The others are listed.
+//! A stack can seed a volume with data and then drop its own copy, so a missing file is not a
+//! request to delete it. Only a return to an earlier image, as in a rollback, removes files: the
+//! text files that were added since, unless a service has modified any of the additions. The others
+//! are listed.
 
 use std::{
     collections::BTreeSet,

@@ -29,7 +29,7 @@ pub(super) enum Action {
     Write,
     /// The volume has received this version, although a service may have changed it since.
     UpToDate,
-    /// The volume keeps what it has.
+    /// The volume keeps its current version.
     Skip,
 }
 

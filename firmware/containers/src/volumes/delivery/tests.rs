@@ -41,7 +41,7 @@ impl Volume {
 }
 
 #[test]
-fn changed_files_arrive_and_what_the_service_wrote_stays() {
+fn changed_files_are_delivered_and_service_writes_are_kept() {
     let volume = Volume::new();
     volume.deliver("one", &[("a", "1"), ("b", "1"), ("gone", "1"), ("key", "1"), ("old", "1")]);
     put(&volume.files(), &[("b", "service")]);
@@ -67,7 +67,7 @@ fn a_stale_copy_is_not_mixed_into_a_live_database() {
 }
 
 #[test]
-fn modes_and_links_arrive() {
+fn modes_and_links_are_delivered() {
     let volume = Volume::new();
     for (image, mode) in [("one", 0o600), ("two", 0o755)] {
         let content = volume.0.path().join(image);

@@ -1,4 +1,4 @@
-//! What a replacement needs in order to hold a checkpoint of its own volume.
+//! Support for holding a checkpoint of a volume in its staging directory.
 
 use std::{
     ffi::OsStr,
@@ -13,7 +13,7 @@ use super::{HIDDEN_PREFIX, KEPT_PREFIX, Replacement, unsuitable};
 use crate::{Layout, mount_table::MountTable, volumes::replicated::state_directory};
 
 const DELIVERY_RECORD: &str = "delivery.json";
-/// File systems that lack an atomic exchange, owners or lasting inode numbers.
+/// File systems that lack an atomic exchange, owners or stable inode numbers.
 const UNSUITABLE: [&str; 6] = ["vfat", "msdos", "exfat", "ntfs", "ntfs3", "fuseblk"];
 
 impl Replacement {

@@ -11,7 +11,7 @@ fn row(replacement: &Replacement) -> Option<String> {
 }
 
 #[test]
-fn a_volume_is_created_or_replaced_whole_or_not_at_all() {
+fn a_volume_is_created_or_replaced_atomically() {
     let base = tempfile::tempdir().unwrap();
     let layout = Layout::new(base.path().join("run"), base.path(), "/");
     let volume = Replacement::of_volume(&layout, "db", None).unwrap();

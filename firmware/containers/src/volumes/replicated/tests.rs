@@ -51,7 +51,7 @@ fn a_round_trip_keeps_the_latest_files_when_steps_are_repeated() {
     for _ in 0..2 {
         directory.unlink("db", true).unwrap();
     }
-    // A stale map must not have the exported files replaced again.
+    // A stale map must not cause the exported files to be replaced again.
     directory.link(volume).unwrap_err();
     assert_eq!(fs::read_to_string(file).unwrap(), "newest");
     assert!(!home.join(FILLING).exists(), "the next container would clear the volume");
@@ -82,7 +82,7 @@ fn an_unmounted_volume_cannot_be_used_restored_or_removed() {
     assert!(matches!(visited, Err(VolumeError::Unmounted { .. })));
     crate::Replacement::of_volume(layout, "db", None).unwrap_err();
     assert!(matches!(volumes::remove(layout, "db"), Err(VolumeError::Replicated { .. })));
-    // Without an export, the image is all there is.
+    // Without an export, the image is the only copy.
     directory.unlink("db", true).unwrap_err();
     directory.unlink("db", false).unwrap();
     assert_eq!(fs::read_dir(layout.volumes()).unwrap().count(), 0);
