@@ -31,7 +31,7 @@ use crate::{
 pub const SOURCE_LABEL: &str = "bramble.app.source";
 /// The service label that holds [`Origin::id`].
 pub const ID_LABEL: &str = "bramble.app.id";
-/// A listing's name, and the number of an instance.
+/// The maximum length of a stack name: a listing's name plus an instance number.
 const STACK_BYTES: usize = NAME_BYTES + 4;
 const HEADER: &str =
     "# Installed from a catalogue. Updates keep your changes to this file and to .env.\n";
@@ -158,7 +158,7 @@ fn open_questions(entry: &Entry, installed: &Installed, facts: &Facts) -> Questi
     let mut questions = Questions { locations, consents, ..Questions::default() };
     for it in variables::added(&entry.variables, record) {
         if it.is_generated || !it.original.is_empty() {
-            // A database that is the whole application has people as its clients.
+            // If the database is the whole application, users need its password.
             let is_internal =
                 it.role == Role::Key || (it.role == Role::Backend && it.services.len() > 1);
             let uses = Vec::from_iter(it.uses);

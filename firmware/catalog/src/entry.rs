@@ -39,7 +39,7 @@ pub struct Entry {
     pub(crate) reservations: Vec<(String, u64)>,
     pub(crate) variables: Vec<Variable>,
     pub(crate) web: Option<Web>,
-    /// What was left out.
+    /// Notes about the omitted parts.
     pub(crate) notes: Vec<String>,
 }
 

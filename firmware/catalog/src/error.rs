@@ -12,7 +12,7 @@ pub enum ReadError {
     Limit {
         /// The limit.
         limit: usize,
-        /// What is counted.
+        /// The unit of the limit.
         unit: &'static str,
     },
     /// It is malformed.
@@ -23,7 +23,7 @@ pub enum ReadError {
     Forbidden {
         /// The key path.
         place: String,
-        /// What the key would do.
+        /// The effect that the key would have.
         action: &'static str,
     },
 }
@@ -59,7 +59,7 @@ pub enum ConvertError {
     InvalidAnswer {
         /// The question.
         id: String,
-        /// What was expected.
+        /// A description of the expected value.
         reason: String,
     },
     /// The new version would start without existing data.

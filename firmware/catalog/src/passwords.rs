@@ -78,7 +78,7 @@ pub(crate) fn extract(
     sites.iter_mut().for_each(|site| note_uses(site, &mut all));
     all.retain(|variable| !variable.uses.is_empty());
     for variable in all.iter_mut().filter(|it| !it.original.is_empty()) {
-        // The client is not told the password, so it may have the entry's value built in.
+        // The client is not given the password, so it may have the entry's value built in.
         let is_server_only = variable.services.iter().all(|it| is_backend(it));
         variable.is_generated &=
             !is_server_only || variable.uses.iter().all(|it| it.contains("ROOT"));

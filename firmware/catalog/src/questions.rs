@@ -1,4 +1,4 @@
-//! What a conversion asks of the administrator, and what it needs to know about the cluster.
+//! The inputs of a conversion: the administrator's choices and the cluster's state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -64,7 +64,7 @@ pub struct Consent {
     pub kind: ConsentKind,
     /// The services that get it.
     pub services: Vec<String>,
-    /// What it allows.
+    /// A description of the access that it grants.
     pub description: String,
     /// Whether the application is installed without it unless it is granted.
     pub is_optional: bool,

@@ -1,4 +1,4 @@
-//! What a stack remembers of its entry. This format is stored: fields can only be added.
+//! A stack's record of its entry. This format is stored: fields can only be added.
 
 use std::collections::{BTreeMap, BTreeSet};
 

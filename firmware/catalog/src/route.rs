@@ -54,7 +54,8 @@ impl Web {
         Some(Self { service: service.to_owned(), target, advertised, uses_tls, path })
     }
 
-    /// Adds the route, and tells the application its address. `published` maps the entry's ports.
+    /// Adds the route, and passes its address to the application. `published` maps the entry's
+    /// ports.
     pub(crate) fn apply(
         &self,
         document: &mut Value,

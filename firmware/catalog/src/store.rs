@@ -71,19 +71,19 @@ pub struct Listing {
 /// The description of an entry. Any field may be empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Details {
-    /// What the application does.
+    /// The application's description.
     pub description: String,
-    /// What to know before installing it.
+    /// Advice for the installation.
     pub tips: String,
-    /// What changed in this version.
+    /// The changes in this version.
     pub release_notes: String,
     /// When the entry last changed.
     pub updated_at: String,
     /// The HTTP or HTTPS URL of its home page.
     pub website: String,
-    /// That of its source code.
+    /// The URL of its source code.
     pub repository: String,
-    /// That of its manual.
+    /// The URL of its manual.
     pub documentation: String,
     /// The memory that it needs.
     pub memory_bytes: u64,

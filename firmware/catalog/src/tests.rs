@@ -1,4 +1,4 @@
-//! Conversions are judged by what the Compose loader makes of their files.
+//! The tests check each conversion by loading its files with the Compose loader.
 
 mod installation;
 mod properties;

@@ -27,7 +27,7 @@ const PRIVATE_NAME: &str = "Let's Encrypt does not sign private names; use a dom
 const DISABLED: &str = "certificates are disabled; enable them in the dashboard's settings or \
                         with `bramble ingress cert config --enable`";
 
-/// The time by which certificates are judged. The cluster clock ignores corrections.
+/// The time for checking certificate validity. The cluster clock ignores corrections.
 pub fn wall_clock() -> Timestamp {
     Timestamp::default() + SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }

@@ -15,7 +15,7 @@ pub(crate) use self::store::{Store, unusable};
 use crate::ControlError;
 
 const LIFETIME: Duration = Duration::from_secs(600);
-/// Spares each icon of a page its own attempt at an unreachable store.
+/// Caches a failure, so that each icon on a page does not retry an unreachable store.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(5);
 
 /// The stores that were read recently, by the URL of their index.

@@ -42,7 +42,7 @@ pub struct Call {
     pub headers: HeaderMap,
     /// The body.
     pub body: Bytes,
-    /// Whether it may be repeated, or answered from a follower's state while there is no leader.
+    /// Whether it may be repeated, or served from a follower's state while there is no leader.
     pub is_read: bool,
 }
 

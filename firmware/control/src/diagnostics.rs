@@ -21,7 +21,7 @@ pub trait Diagnostics: Send + Sync + 'static {
     async fn report(&self, sources: ReportSources) -> NodeReport;
 }
 
-/// The parts of a node that its report draws on.
+/// The parts of a node that its report reads.
 pub struct ReportSources {
     /// Its view of the cluster.
     pub cluster: Cluster,

@@ -17,7 +17,7 @@ pub enum ControlError {
     NotFound {
         /// `service`, `node`, …
         kind: &'static str,
-        /// As the request names it.
+        /// The name in the request.
         name: String,
     },
     /// An ID prefix or a hostname matches several objects.
@@ -25,7 +25,7 @@ pub enum ControlError {
     Ambiguous {
         /// `service`, `node`, …
         kind: &'static str,
-        /// As the request names it.
+        /// The name in the request.
         name: String,
         /// The number of matches.
         count: usize,
@@ -33,13 +33,13 @@ pub enum ControlError {
     /// No node has the image.
     #[error("No such image: {name}: pull it, build it, or load it with `docker load`")]
     NoSuchImage {
-        /// As the request names it.
+        /// The name in the request.
         name: String,
     },
     /// This node has no such container.
     #[error("No such container: {name}")]
     NoSuchContainer {
-        /// As the request names it.
+        /// The name in the request.
         name: String,
     },
     /// Something does not exist; the message names it.
@@ -65,7 +65,7 @@ pub enum ControlError {
     /// A Docker feature that Bramble does not support.
     #[error("{0}")]
     Unsupported(String),
-    /// The cluster cannot do it now.
+    /// The cluster is temporarily unable to serve the request.
     #[error("{0}")]
     Unavailable(String),
     /// A change was sent to the managers, and its outcome is unknown.
@@ -101,7 +101,7 @@ pub enum ControlError {
         status: StatusCode,
         /// The complete message.
         message: String,
-        /// Where the cause is.
+        /// The location of the cause.
         location: Box<ErrorLocation>,
     },
     /// Read-only credentials attempted a change.
@@ -119,7 +119,7 @@ pub enum ControlError {
 }
 
 impl ControlError {
-    /// The status code that Docker gives it.
+    /// Docker's HTTP status code for this error.
     pub fn status(&self) -> StatusCode {
         match self {
             Self::NotFound { .. }

@@ -137,18 +137,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_spellings_are_read() {
+    fn both_filter_formats_are_parsed() {
         let set = Filters::parse(Some(r#"{"name":{"web":true,"old":false}}"#), &["name"]);
         let list = Filters::parse(Some(r#"{"name":["web"]}"#), &["name"]);
         assert_eq!(set, list);
         let filters = set.expect("valid");
         assert!(filters.admits("name", |value| value == "web"));
         assert!(!filters.admits("name", |value| value == "old"));
-        assert!(filters.admits("id", |_| false), "a key that is not there narrows nothing");
+        assert!(filters.admits("id", |_| false), "an absent key matches everything");
     }
 
     #[test]
-    fn unknown_keys_and_broken_json_are_named() {
+    fn unknown_keys_and_invalid_json_are_reported() {
         let error = Filters::parse(Some(r#"{"nmae":["web"]}"#), &["name", "id"]);
         assert_eq!(
             error.expect_err("unknown").to_string(),
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn all_labels_must_be_there() {
+    fn all_label_filters_must_match() {
         let labels = Labels::from([("a".to_owned(), "1".to_owned())]);
         let admits = |text: &str| {
             Filters::parse(Some(text), &["label"]).expect("valid").admits_labels("label", &labels)

@@ -1,6 +1,6 @@
 //! Runs operations on the leader, from any node.
 //!
-//! While there is no leader, a manager answers reads from its own state. Changes fail at once if the
+//! While there is no leader, a manager serves reads from its own state. Changes fail at once if the
 //! quorum is lost, and otherwise wait for the election.
 
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ use crate::{
 
 /// How long a change waits for an election while this node reaches no majority.
 const ELECTION_WAIT: Duration = Duration::from_secs(3);
-/// How long a read waits before this node answers from its own state.
+/// How long a read waits before this node serves it from its own state.
 const READ_WAIT: Duration = Duration::from_secs(1);
 /// How long the leader may take to start its response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
@@ -32,8 +32,8 @@ pub const DEPOSED_GRACE: Duration = Duration::from_millis(500);
 const STANDBY_GRACE: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Runs `local` if this node is the one to answer, and otherwise sends `call`, the route of the same
-/// operation, to the leader.
+/// Runs `local` if this node should serve the request, and otherwise sends `call`, the route of the
+/// same operation, to the leader.
 pub async fn run<T: DeserializeOwned>(
     control: &Control,
     call: Call,
@@ -55,7 +55,7 @@ pub async fn run_unlocked<T: DeserializeOwned>(
     run(control, call, local).await
 }
 
-/// The leader's response, whatever its status; `None` if this node is the one to answer.
+/// The leader's response, whatever its status; `None` if this node should serve the request.
 pub async fn forward(
     control: &Control,
     call: &Call,

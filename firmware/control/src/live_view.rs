@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde_json::json;
 
-/// Every object by its kind and id, as JSON.
+/// Every object by its kind and ID, as JSON.
 #[derive(Debug, Default)]
 pub struct View {
     /// The cluster's time, in milliseconds.

@@ -34,7 +34,7 @@ pub trait LocalNode: Diagnostics + Send + Sync + 'static {
     /// Opens a TCP connection and closes it.
     async fn connect(&self, address: SocketAddr) -> io::Result<()>;
 
-    /// What the host's firewall, if it has one, does with requests to a service with these ports.
+    /// How the host's firewall, if any, treats requests to a service with these ports.
     async fn firewall(&self, _ports: &[PortConfig]) -> Vec<(Finding, String)> {
         Vec::new()
     }
@@ -43,7 +43,7 @@ pub trait LocalNode: Diagnostics + Send + Sync + 'static {
 /// The containers on the node, including exited ones.
 #[async_trait]
 pub trait Containers: Send + Sync + 'static {
-    /// All of them.
+    /// Lists all containers.
     fn list(&self) -> Vec<LocalContainer>;
 
     /// A task's log.

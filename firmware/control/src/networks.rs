@@ -1,4 +1,4 @@
-//! Networks, from any node. A node answers for its local networks, and the leader for the others.
+//! Networks, from any node. A node serves its local networks, and the leader serves the others.
 
 pub mod cluster;
 mod local;
@@ -24,8 +24,8 @@ use crate::{
 
 pub use self::local::Connection;
 
-/// Runs on the leader. A node outside a cluster answers itself: `docker compose up` looks a network
-/// up before it creates it.
+/// Runs on the leader. A node outside a cluster serves the request locally: `docker compose up`
+/// looks a network up before it creates it.
 async fn in_cluster<T: DeserializeOwned>(
     control: &Control,
     call: Call,

@@ -1,4 +1,4 @@
-//! What the leader knows about the latest OS, and the nodes that it is offered for.
+//! The leader's record of the latest OS, and the nodes that it is offered for.
 //!
 //! This is held only in memory, so a check writes nothing, and a new leader checks again.
 

@@ -155,7 +155,7 @@ impl OsRollouts<'_> {
         let (state, me) = (self.0.state(), self.0.node);
         let mut observed = Vec::new();
         for node in state.nodes().values().filter(|node| !node.has_left) {
-            // A witness has no OS to ask about or update. It only counts towards the quorum.
+            // A witness has no OS to query or update. It only counts towards the quorum.
             let is_witness = node.description.is_witness;
             if is_witness && node.role != Role::Manager {
                 continue;

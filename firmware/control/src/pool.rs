@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_connection_is_used_again_until_its_node_stops_responding() {
+    async fn a_connection_is_reused_until_its_node_stops_responding() {
         let (node, pool) = (NodeId::from_random(1), Pool::default());
         let (dialled, mut calls) = mpsc::channel(9);
         let dial: Dial = Arc::new(move |_| {
@@ -97,7 +97,7 @@ mod tests {
         use_one().await;
         let _silent = calls.try_recv().unwrap();
         use_one().await;
-        let second = calls.try_recv().expect("the first did not answer");
+        let second = calls.try_recv().expect("the first did not respond");
         let service = service_fn(async |_| Ok::<_, Infallible>(Response::new(Body::default())));
         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(second), service));
         use_one().await;

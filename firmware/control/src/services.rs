@@ -26,11 +26,11 @@ use crate::{
 /// The registry credentials with which the tasks of an updated service pull.
 #[derive(Debug)]
 pub enum RegistryAuth {
-    /// Those of the current specification.
+    /// The credentials of the current specification.
     Current,
-    /// Those of the previous specification, if there is one.
+    /// The credentials of the previous specification, if there is one.
     Previous,
-    /// New ones.
+    /// New credentials.
     New(Credentials),
 }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::{Control, ControlError, lookup, peer::query_all, usage_history::UsageReport};
 
-/// The last hour of a service. Every node is asked, because the task history may not go back that far.
-/// A node that is down, slow or too old is named if it has a task of the service.
+/// The last hour of a service. Every node is queried, because the task history may not go back that
+/// far. A node that is down, slow or too old is named if it has a task of the service.
 pub async fn of_service(control: &Control, name: &str) -> Result<UsageReport, ControlError> {
     let state = control.cluster.state();
     let service = lookup::service(&state, name)?.id;

@@ -215,7 +215,7 @@ impl<'a> Named<'a> {
             Err(error) if is_unknown(&error) => {}
             found => return found.map(|service| Self::Service(service)),
         }
-        // The name of a task's container ends with its id.
+        // The name of a task's container ends with its ID.
         let id = name.rsplit('.').next().unwrap_or(name);
         match lookup::task(state, id) {
             Err(error) if is_unknown(&error) => Err(ControlError::NotFound {

@@ -1,4 +1,4 @@
-//! The operations on this node's volumes that the planner asks for.
+//! The operations on this node's volumes that the planner requests.
 
 use std::{io, path::Path};
 

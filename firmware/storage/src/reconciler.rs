@@ -35,7 +35,7 @@ pub struct Reconciler {
     pub deliver: Call<(NodeId, Outgoing)>,
 }
 
-/// What the loop remembers. None of it has to survive a restart.
+/// The loop's in-memory state. None of it has to survive a restart.
 #[derive(Default)]
 struct Memory {
     reported: ReportBasis,

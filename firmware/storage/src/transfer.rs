@@ -57,7 +57,7 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
-    /// Of a mount, only the options are sent, unless it is a stack's directory. Blocks.
+    /// For a mount, only the options are sent, unless it is a stack's directory. Blocks.
     pub(crate) fn new(volume: Volume, identity: VolumeIdentity) -> Self {
         let Volume { name, labels, mut options, created_at, path, .. } = volume;
         if labels.contains_key(DIRECTORY_LABEL) {

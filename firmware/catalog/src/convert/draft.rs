@@ -100,7 +100,7 @@ impl<'a> Draft<'a> {
         let devices = consents::available(&entry.devices, facts, &installed.record);
         let mut missing = Vec::new();
         for consent in consents::needed(&entry.document, &entry.mounts, &devices) {
-            // A kind covers only the questions that were shown.
+            // Consent by kind covers only the questions that were shown.
             let is_answered = answers.consents.contains(&consent.id)
                 || (answers.consents.contains(consent.kind.name())
                     && !installed.record.declined.contains(&consent.id));

@@ -1,4 +1,4 @@
-//! What the name of a variable tells about its value.
+//! Classifies variables by their names.
 
 const PASSWORDS: &[&str] =
     &["PASSWORD", "PASSWD", "PASSPHRASE", "_PASS", "DBPASS", "_PWD", "_PSW", "_PW"];
@@ -42,7 +42,7 @@ pub(crate) enum Role {
     Key,
     /// A password between services.
     Backend,
-    /// A credential that cannot be made up, such as a provider's API key or a hash.
+    /// A credential that cannot be generated, such as a provider's API key or a hash.
     Foreign,
     /// Not a secret.
     #[default]

@@ -77,7 +77,7 @@ fn generated_keys_keep_their_format() {
 }
 
 #[test]
-fn values_that_cannot_be_made_up_stay() {
+fn values_that_cannot_be_generated_are_kept() {
     let values = json!({
         "SMTP_PASSWORD": "mail", "MAPS_API_KEY": "abc", "PASSWORD_HASH": "$2b$12$abCd.e",
         "RANDOM_ROOT_PASSWORD": "yes", "ADMIN_PASSWORD": "", "TLS_KEY": "/tls.key", "S3_SECRET": "minio",

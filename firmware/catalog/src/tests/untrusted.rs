@@ -1,4 +1,4 @@
-//! What a store cannot do.
+//! Tests of the restrictions on untrusted stores.
 
 use serde_json::json;
 

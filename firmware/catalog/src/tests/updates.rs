@@ -130,7 +130,7 @@ fn only_new_privileges_are_asked_for() {
 }
 
 #[test]
-fn a_new_service_does_not_take_over_one_of_the_administrator() {
+fn a_new_service_does_not_replace_a_user_defined_one() {
     let current =
         edited(&[("services:\n", "services:\n  tool: {image: mine, privileged: true}\n")]);
     let stack =

@@ -15,7 +15,8 @@ use tokio::{sync::Semaphore, time::timeout};
 
 use crate::ControlError;
 
-/// For a whole file. An index and an entry together must take less than a node waits for the leader.
+/// The timeout for one file. An index and an entry together must take less than a node waits for
+/// the leader.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How many files of a store are in transfer at a time.
 const DOWNLOADS: usize = 16;

@@ -1,4 +1,4 @@
-//! Collects what a conversion must know about the cluster.
+//! Collects the cluster state that a conversion needs.
 
 use bramble_catalog::{Entry, Facts};
 use bramble_cluster::{ContainerNetwork, DeviceSource};

@@ -9,7 +9,7 @@ use crate::{Control, ControlError, app_stores::Store};
 /// An image. An SVG file can contain script, so it must not be served as a document.
 #[derive(Debug)]
 pub struct Icon {
-    /// Its type by its content, whatever the store claims.
+    /// Its media type, detected from the content. The store's declaration is ignored.
     pub media_type: &'static str,
     /// Its content.
     pub bytes: Vec<u8>,

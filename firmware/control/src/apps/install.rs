@@ -31,7 +31,7 @@ struct Draft {
     leftovers: Leftovers,
 }
 
-/// What a removed stack of the same name has left.
+/// The data left by a removed stack of the same name.
 enum Leftovers {
     Nothing,
     /// Data of the same application, which had these files.

@@ -1,8 +1,8 @@
-//! What the cluster keeps beside an application's stack: a config with its icon while it is
+//! Objects that the cluster keeps beside an application's stack: a config with its icon while it is
 //! installed, and a secret with its files after it was removed.
 //!
 //! Volumes outlive their stack, and a database accepts only the password that it was created with.
-//! Neither document has the stack's label, so no deployment prunes it.
+//! Neither object has the stack's label, so no deployment prunes it.
 
 use std::collections::BTreeSet;
 
@@ -129,7 +129,7 @@ fn icon_name(source: &str, id: &str) -> String {
     format!("{ICON_PREFIX}{}", shorten(&format!("{source}.{id}")))
 }
 
-/// Fits a text into a document's name, and keeps it unique.
+/// Fits a text into a secret or config name, and keeps it unique.
 fn shorten(text: &str) -> String {
     format!("{text:.38}-{}", hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..6]))
 }

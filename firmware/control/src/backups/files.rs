@@ -33,7 +33,7 @@ pub struct FileJob {
     pub file: VolumeFile,
     /// The backup.
     pub backup: Backup,
-    /// What to do.
+    /// The action to perform.
     pub action: Action,
 }
 
@@ -58,7 +58,7 @@ pub enum Backup {
     },
 }
 
-/// What a [`FileJob`] does. Except for a download, its output is JSON.
+/// The action of a [`FileJob`]. Except for a download, its output is JSON.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Action {
     /// Lists a directory.
@@ -70,7 +70,7 @@ pub enum Action {
 }
 
 impl FileJob {
-    /// Starts the job. One for an off-site backup passes the leader, because workers store no credentials.
+    /// Starts the job. Off-site jobs go through the leader, because workers store no credentials.
     pub async fn start(self, control: &Arc<Control>) -> Result<Chunks, ControlError> {
         match (&self.backup, (control.cluster.leader)()) {
             (Backup::Offsite { .. }, Some(leader)) if leader != control.cluster.node => {

@@ -110,7 +110,7 @@ impl Protection {
         Self { stored, sources: others.into_iter().chain([own]).collect(), coverage }
     }
 
-    /// Judges a volume by the loss of its disk.
+    /// Assesses a volume's protection against the loss of its disk.
     pub(super) fn assess(&self, volume: &mut ListedVolume) {
         let SourceFacts { medium, risk, .. } = self.facts(volume);
         let nothing = Loss::Nodes(&BTreeSet::new());

@@ -200,7 +200,7 @@ async fn propose(control: &Control, entries: Vec<Vec<Command>>) -> Result<(), Co
     Ok(())
 }
 
-/// Warnings about the restored state.
+/// Returns warnings about the restored state.
 fn review(backup: &ClusterBackup, state: &ClusterState) -> BTreeSet<String> {
     let (content, mut warnings) = (&backup.content, BTreeSet::new());
     for (name, size) in &backup.replicated {

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_people_copy_them() {
+    fn common_address_formats_are_parsed() {
         for address in
             ["smb://nas/My%20Films/", r"\\nas\My Films", "//nas/My Films", "CIFS://nas/My Films"]
         {

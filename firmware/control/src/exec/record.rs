@@ -115,7 +115,7 @@ impl Exec {
     pub async fn ended(&self) {
         let mut progress = self.progress.subscribe();
         let ended = progress.wait_for(|progress| matches!(progress, Progress::Ended { .. }));
-        // The sender lives as long as this does.
+        // This cannot fail, because `self` owns the sender.
         let _ = ended.await;
     }
 

@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_are_those_of_the_docker_client() {
+    fn patterns_match_as_in_docker() {
         let fits = |pattern: &str, text: &str| matches(pattern.as_bytes(), text.as_bytes());
         for (pattern, text) in [
             ("app", "app"),

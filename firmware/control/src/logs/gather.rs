@@ -161,11 +161,11 @@ pub(super) async fn follow(
 /// Which logs are read, and how far.
 #[derive(Default)]
 struct Progress {
-    /// The tasks whose log is read, or was.
+    /// The tasks whose log is being read or has been read.
     sources: BTreeMap<TaskId, Source>,
-    /// Those of them whose node became unreachable while they were read.
+    /// The tasks whose node became unreachable during the read.
     lost: BTreeSet<TaskId>,
-    /// The time of the last line of each.
+    /// The timestamp of each task's last line.
     seen: BTreeMap<TaskId, u64>,
     /// Whether the first tasks were requested. `tail` applies only to those.
     has_begun: bool,

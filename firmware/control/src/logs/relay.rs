@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_are_read_however_they_arrive() {
+    async fn frames_are_decoded_across_chunk_boundaries() {
         let task = TaskId::from_random(5);
         let lines: Vec<_> = (0..3).map(line).collect();
         let bytes: Vec<u8> = lines.iter().flat_map(|line| encode(task, line)).collect();

@@ -9,7 +9,7 @@ pub struct Source {
     pub service: ServiceId,
     /// Its ID.
     pub task: TaskId,
-    /// Where it runs or ran.
+    /// The node on which it runs or ran.
     pub node: NodeId,
 }
 

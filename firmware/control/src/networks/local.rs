@@ -16,7 +16,7 @@ use crate::{Control, ControlError, filters::Filters, lookup::begins};
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Connection {
-    /// Its name or id.
+    /// Its name or ID.
     pub container: String,
     /// Its settings on the network.
     endpoint_config: Endpoint,
@@ -27,7 +27,7 @@ pub struct Connection {
 /// A network that a standalone container connects to.
 #[derive(Debug)]
 pub(super) struct NetworkRef {
-    /// Its id.
+    /// Its ID.
     pub id: String,
     /// Its name.
     pub name: String,

@@ -6,7 +6,7 @@ use bramble_peering::Applicant;
 
 use crate::{Control, ControlError};
 
-/// The nodes that ask for approval, including rejected ones.
+/// The nodes that are waiting for approval, including rejected ones.
 pub fn list(control: &Control) -> Vec<PendingNode> {
     let state = control.cluster.state();
     let shown = waiting(control).map(|it| PendingNode {

@@ -16,7 +16,7 @@ const RESPONSE_DELAY: Duration = Duration::from_millis(300);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What speaks against resetting a node. Only the leader knows.
+/// The obstacles to resetting a node. Runs on the leader.
 pub fn plan(control: &Control, name: &str) -> Result<ResetPlan, ControlError> {
     leader::require_quorum(control)?;
     let state = control.cluster.state();

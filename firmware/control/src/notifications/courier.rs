@@ -18,12 +18,12 @@ use tokio::time::timeout;
 use super::{channel, email, payload::Payload, request};
 use crate::Control;
 
-/// Shorter than a node waits for the leader's response to a test.
+/// Shorter than a forwarding node's timeout for a test request.
 const TIMEOUT: Duration = Duration::from_secs(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
-/// A message that is older states its age.
+/// A message older than this includes its age.
 const LATE_MINUTES: usize = 10;
-/// A shorter value would match all over an error.
+/// Shorter values are not redacted, because they would match unrelated parts of an error.
 const SECRET_BYTES_MIN: usize = 4;
 
 /// Sends to one channel.

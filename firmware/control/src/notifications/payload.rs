@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_stays_text_in_a_template_and_in_a_link() {
+    fn text_is_escaped_in_templates_and_links() {
         let (title, page) = ("\"}\\\n{{url}} ü".to_owned(), vec!["a/b c+#".to_owned()]);
         let message = Message { title: title.clone(), page, ..Message::default() };
         let body = Payload::new(&message, "").render(r#"{"a": {"b": "{{ title }}|{{url}}"}}"#);

@@ -25,7 +25,7 @@ use crate::{Control, ControlError, backups::offsite, leader_loop, stacks::rollba
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How often a finished operation checks whether its checkpoint has expired.
 const IDLE_INTERVAL: Duration = Duration::from_secs(600);
-/// How long a job is repeated after a failure that may pass.
+/// How long a job is retried after a transient failure.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A step to record, with its messages.

@@ -36,14 +36,14 @@ pub struct Job {
     loader: Option<LoaderTask>,
 }
 
-/// A job is done.
+/// The result of a successful job.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct JobOutput {
     pub(super) copy: Option<Box<VolumeCopy>>,
     pub(super) notes: Vec<String>,
 }
 
-/// A job has failed.
+/// The error of a failed job.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct JobFailure {
     pub(super) error: String,

@@ -29,7 +29,7 @@ pub struct PlannedUpdate {
     /// Its description. If that says it is rolling, the caller deploys it as usual.
     pub plan: TrialPlan,
     operation: Operation,
-    /// Stores the owner's choices.
+    /// Stores the administrator's choices.
     choices: Option<Command>,
 }
 

@@ -28,10 +28,10 @@ use crate::{
 
 /// The minimum time between reactions to changes of the cluster.
 const PAUSE: Duration = Duration::from_secs(2);
-/// How often a Ready node that did not report its OS is asked again.
+/// How often a Ready node that did not report its OS is queried again.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(30);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
-/// A forwarding node waits longer.
+/// Shorter than a forwarding node's timeout.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long it may take to download an update and write it on one node.
 const STAGING_TIMEOUT: Duration = Duration::from_secs(30 * 60);

@@ -86,14 +86,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_may_be_wrong_five_times_in_ten_minutes() {
+    fn a_client_is_limited_to_five_failures_in_ten_minutes() {
         let (mut failures, start) = (Failures::default(), Instant::now());
         let at = |second| start + Duration::from_secs(second);
         for second in 0..5 {
             assert_eq!(failures.begin("a", at(second)), Ok(()));
         }
         assert_eq!(failures.begin("a", at(60)), Err(Duration::from_secs(540)));
-        assert_eq!(failures.begin("b", at(60)), Ok(()), "others are not hindered");
+        assert_eq!(failures.begin("b", at(60)), Ok(()), "other clients are unaffected");
         assert_eq!(failures.begin("a", at(600)), Ok(()));
         assert_eq!(failures.begin("a", at(600)), Err(Duration::from_secs(1)));
         failures.forget("a");
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn many_clients_together_may_be_wrong_thirty_times() {
+    fn all_clients_together_are_limited_to_thirty_failures() {
         let (mut failures, start) = (Failures::default(), Instant::now());
         for client in 0..TOTAL {
             assert_eq!(failures.begin(&client.to_string(), start), Ok(()));

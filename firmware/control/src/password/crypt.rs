@@ -4,7 +4,7 @@ use sha_crypt::ShaCrypt;
 use yescrypt::{Params, PasswordHashRef, PasswordVerifier, Yescrypt};
 
 const LENGTH_MAX: usize = 256;
-/// Four times what Imager asks for. A node computes one hash at a time.
+/// Four times the memory that Imager's parameters need. A node computes one hash at a time.
 const MEMORY_MAX: u64 = 64 << 20;
 /// Imager uses 5,000.
 const ROUNDS_MAX: u32 = 1_000_000;

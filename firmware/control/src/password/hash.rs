@@ -87,7 +87,7 @@ mod tests {
 
     /// From RFC 7914, section 11.
     #[test]
-    fn the_hash_is_the_one_that_everybody_calls_pbkdf2() {
+    fn the_hash_matches_the_pbkdf2_test_vector() {
         let mut hash = [0; 32];
         let rounds = NonZeroU32::MIN;
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, rounds, b"salt", b"passwd", &mut hash);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_can_stand_where_a_password_stood() {
+    fn a_stored_hash_is_distinguished_from_a_plain_password() {
         let password = hash_with("open sesame", [1; 16], 2);
         assert_eq!(from_text(&to_text(&password)), Some(password));
         for text in ["open sesame", "pbkdf2-sha256:1:00:00", "pbkdf2-sha256", "pbkdf2-sha256:x:y:z"]
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_has_eight_characters() {
+    fn a_password_needs_at_least_eight_characters() {
         assert!(check("8 letters").is_ok() && check("ümläutßö").is_ok());
         assert!(check("seven77").is_err() && check(&"x".repeat(257)).is_err());
     }

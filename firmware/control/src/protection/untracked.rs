@@ -51,16 +51,16 @@ pub async fn report(control: &Control, mut paths: BTreeSet<String>) -> Report {
     .await
 }
 
-/// What is known about an application's data outside the catalog. The worst is last.
+/// The status of an application's data outside the catalog, from best to worst.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Finding {
-    /// A node that may have some did not respond.
+    /// A node that may have such data did not respond.
     Unknown,
-    /// One node has some.
+    /// A node has such data.
     Unsaved,
 }
 
-/// What the loss of a node would destroy, by application. Runs on the leader.
+/// The data that the loss of a node would destroy, by application. Runs on the leader.
 pub(super) async fn losses(control: &Control) -> BTreeMap<String, (Finding, String)> {
     let state = control.cluster.state();
     let services = || state.services().values();

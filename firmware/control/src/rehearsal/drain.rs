@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::{SIMULATIONS, describe, voters_or_managers};
 use crate::{Control, ControlError, leader, lookup};
 
-/// What draining a node would do to its tasks.
+/// The effect that draining a node would have on its tasks.
 #[derive(Debug, Serialize)]
 pub struct DrainPlan {
     /// Tasks that would move to another node.

@@ -242,7 +242,7 @@ pub fn check_options(
     Ok(())
 }
 
-/// The volumes whose options a specification declares, other than its predecessor did.
+/// The volumes whose declared options differ from those in the previous specification.
 fn changed_options<'a>(
     spec: &'a ServiceSpec,
     previous: Option<&'a ServiceSpec>,

@@ -36,7 +36,8 @@ pub(crate) fn translate(
     let mut spec = request.value.clone().into_cluster(previous)?;
     let mut warnings = Vec::new();
     for path in request.leftovers(&json::ServiceSpec::from_cluster(&spec)) {
-        // The first is moved to `TaskTemplate.Networks`; the others were checked to match the default.
+        // `Networks` is moved to `TaskTemplate.Networks`; the others were checked to match the
+        // default.
         let is_kept = path == "Networks"
             || path.ends_with("VolumeOptions.DriverConfig.Name")
             || path.ends_with("BindOptions.Propagation")

@@ -70,7 +70,8 @@ pub(super) async fn pin(
     Ok(layout)
 }
 
-/// An update changes only the stored files, so the owner's own copy may name an earlier version.
+/// An update changes only the stored files, so the administrator's own copy may name an earlier
+/// version.
 fn require_current(
     state: &ClusterState,
     stack: &str,

@@ -16,7 +16,7 @@ use crate::{Control, ControlError, leader, membership::MembershipState, peer::Ca
 
 /// Docker's manager port. Tutorials use it, so it stands for Bramble's port.
 const DOCKERS_PORT: u16 = 2377;
-/// How long a name server may take.
+/// The timeout for name resolution.
 const DNS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Docker's request. Nodes detect their addresses, so those are ignored.
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_managers_address_may_have_dockers_port_ours_or_none() {
+    fn a_manager_address_may_have_the_docker_port_the_bramble_port_or_none() {
         for (text, host, port) in [
             ("10.0.0.1", "10.0.0.1", PORT),
             ("10.0.0.1:2377", "10.0.0.1", PORT),

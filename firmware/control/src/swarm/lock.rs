@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_written_as_dockers_are() {
+    fn unlock_keys_use_the_docker_format() {
         let key = UnlockKey([7; 32]);
         let text = write(&key);
         assert_eq!(text, "SWMKEY-1-BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc");

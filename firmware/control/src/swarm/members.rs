@@ -33,7 +33,7 @@ pub(super) async fn settle(control: &Control) {
     let started = Instant::now();
     while started.elapsed() < READY_TIMEOUT {
         if own_node(control).await.is_ok_and(|node| node.status.state == word(NodeState::Ready)) {
-            // Services may use them from now on.
+            // Register the local images, so that services can use them immediately.
             control.node.images_listed().await;
             return;
         }

@@ -12,7 +12,7 @@ use super::route::{Backend, Route};
 pub(super) enum Probe {
     /// A task. Without a port, only its reachability is tested.
     Task {
-        /// The task's id.
+        /// The task's ID.
         id: String,
         /// The port in its container.
         port: Option<u16>,

@@ -18,7 +18,7 @@ const NAMES: usize = 10;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Route {
-    /// Why there is none; the rest is empty then.
+    /// The reason why there is no route. If set, the other fields are empty.
     pub(super) stop: Option<String>,
     /// The service's name.
     pub(super) service: String,
@@ -37,7 +37,7 @@ pub struct Route {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Backend {
-    /// Its id.
+    /// Its ID.
     pub(super) id: String,
     /// `web.1`
     pub(super) name: String,
@@ -61,7 +61,7 @@ impl Route {
         if let Some(service) = state.service_by_name(target) {
             return Ok(whole(service));
         }
-        // Before ids, which may begin with any number.
+        // Try ports before ID prefixes, which can also be numeric.
         let (number, protocol) = target.split_once('/').unwrap_or((target, ""));
         if let Ok(number) = number.parse() {
             return Ok(Self::by_port(state, number, protocol));

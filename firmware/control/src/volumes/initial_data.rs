@@ -40,7 +40,8 @@ pub async fn receive(
     let finished = written.await?.map_err(|error| subject.error("store", error))?;
     let supplied = finished.map_err(|error| ControlError::internal(&error))?;
     emit(control, "create", name);
-    // A deployment may follow at once. A cluster that tracks no volumes yet asks every node first.
+    // A deployment may follow at once. A cluster that tracks no volumes yet queries every node
+    // first.
     if control.node.network_map().survey.is_some() {
         backups::local(control).wait_until_recorded(name).await?;
     }

@@ -22,7 +22,7 @@ use crate::{
 /// How long a node spends measuring its volumes. The remaining ones are listed without a size.
 const SIZE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a list covers.
+/// The scope of a list.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Scope {
     /// Only this node, instead of all nodes.
@@ -57,7 +57,7 @@ pub async fn list(control: &Control, Scope { is_local, has_unlisted }: Scope) ->
         };
         all.extend(unlisted.map(|record| recorded(&map, record)).filter(|it| !is_deleted(it)));
     }
-    // Other nodes ask for the local list, and add the status themselves.
+    // Other nodes request the local list, and add the status themselves.
     if has_unlisted || !is_local {
         add_replication(control, &mut all).await;
     }
@@ -65,7 +65,7 @@ pub async fn list(control: &Control, Scope { is_local, has_unlisted }: Scope) ->
     all
 }
 
-/// Replaces what the records say about replication by the leader's status, if there is a leader.
+/// Replaces the recorded replication status with the leader's, if there is a leader.
 async fn add_replication(control: &Control, volumes: &mut [ListedVolume]) {
     let mut records: Vec<_> = volumes.iter_mut().filter_map(|it| it.replication.as_mut()).collect();
     records.retain(|it| it.state != ReplicationState::Plain);

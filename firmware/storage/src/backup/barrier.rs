@@ -1,7 +1,7 @@
 //! Keeps the nodes of one backup in step.
 //!
-//! Each node polls the coordinator until all have reached the same step. A node that gets no answer
-//! fails, which resumes its containers, so a dead coordinator leaves nothing paused.
+//! Each node polls the coordinator until all have reached the same step. A node that gets no
+//! response fails, which resumes its containers, so a dead coordinator leaves nothing paused.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +20,7 @@ use super::{
 
 /// How long the coordinator holds a poll open.
 const POLL_DURATION: Duration = Duration::from_secs(2);
-/// How long a node waits for the answer to a poll.
+/// How long a node waits for the response to a poll.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
 /// The step at which a node's data can no longer change.
 pub(super) const LAST_STEP: usize = u32::MAX as usize;
@@ -37,7 +37,7 @@ pub struct Barrier {
     steps: Arc<Steps>,
 }
 
-/// One node's place at a barrier.
+/// A node's handle to a barrier.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Participant {
     coordinator: String,
@@ -65,7 +65,7 @@ impl Barrier {
         Ok(Self { id, steps })
     }
 
-    /// The place of one node. Ranks must follow the order of node IDs, which is the lock order.
+    /// The handle for one node. Ranks must follow the order of node IDs, which is the lock order.
     pub fn participant(&self, coordinator: NodeId, rank: usize) -> Participant {
         let nodes = self.steps.borrow().len();
         Participant { coordinator: coordinator.to_string(), barrier: self.id, rank, nodes }

@@ -26,7 +26,7 @@ use super::{
 /// has not, provided that the node has space to stage it.
 #[derive(Debug)]
 pub struct Capture {
-    /// What it contains.
+    /// The kind of backup.
     pub kind: BackupKind,
     /// The series of backups that it belongs to.
     pub series: VolumeId,

@@ -1,4 +1,4 @@
-//! What every backup operation can use.
+//! The shared context of backup operations.
 
 use std::{fmt, path::PathBuf, sync::Arc};
 
@@ -24,22 +24,22 @@ static THREADS: Semaphore = Semaphore::const_new(32);
 pub struct Backups {
     /// The node's volumes and containers.
     pub engine: Engine,
-    /// What the node remembers about backups.
+    /// The node's persistent backup state.
     pub state: Arc<BackupState>,
     /// The rest of the cluster.
     pub cluster: Arc<dyn ClusterAccess>,
 }
 
-/// What backups need from the cluster. It keeps the transport out of this crate.
+/// The cluster operations that backups need. This trait keeps the transport out of this crate.
 #[async_trait]
 pub trait ClusterAccess: Send + Sync + 'static {
     /// This node.
     fn node(&self) -> NodeId;
-    /// The nodes and volumes, as this node last heard of them.
+    /// The latest map of nodes and volumes that this node has received.
     fn map(&self) -> Arc<NetworkMap>;
     /// The tasks that have a container on this node.
     fn tasks(&self) -> Vec<LocalTask>;
-    /// Asks the leader for the rules of this node's volumes.
+    /// Fetches the rules for this node's volumes from the leader.
     async fn rules(&self) -> Result<ServiceRules>;
     /// Fails if a change to the files of this node's volume could be lost.
     async fn check_writable(&self, id: VolumeId, name: &str) -> Result<()>;

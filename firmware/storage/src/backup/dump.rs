@@ -24,7 +24,7 @@ use super::{
 
 /// How long a backup command may write nothing.
 pub(super) const DUMP_TIMEOUT: Duration = Duration::from_secs(600);
-/// The same while other containers are paused for it.
+/// The same timeout while other containers are paused for the dump.
 pub(super) const PAUSED_DUMP_TIMEOUT: Duration = Duration::from_secs(60);
 const SIGKILL: i32 = 9;
 /// How much of a command's standard error goes into a message.

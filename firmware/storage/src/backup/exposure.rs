@@ -20,13 +20,13 @@ use super::{context::Backups, source::Source};
 const RULES_TIMEOUT: Duration = Duration::from_secs(1);
 const ARRIVAL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What only a volume's own node knows about its protection.
+/// Details of a volume's protection that are available only on its node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SourceFacts {
     /// The ID in the names of its backups, which it has even if the cluster does not track it.
     pub series: String,
-    /// What it is stored on.
+    /// Its storage medium.
     pub medium: Medium,
     /// Why backups to its target do not protect it.
     pub risk: Option<String>,

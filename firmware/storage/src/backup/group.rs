@@ -69,7 +69,7 @@ impl Backups {
         self.check_target(&sources, target).await?;
         let moment = self.plan_moment(sources.clone(), participant).await?;
         let mut locks = self.lock_volumes(&moment, &[Activity::Store, Activity::Read]).await?;
-        // These come first, so that the newest backup is one that restores.
+        // Store the extra dumps first, so that the newest backup is restorable.
         let mut extras = BTreeMap::new();
         for dump in &moment.extra_dumps {
             extras.insert(dump.source.id, self.store_extra_dump(&moment, dump, target).await);

@@ -1,7 +1,7 @@
 //! Finds out whether a volume holds backups.
 //!
-//! The files decide. Labels go away with their stack, and a node's own records do not follow a
-//! volume that moves.
+//! The files are authoritative. Labels go away with their stack, and a node's own records do not
+//! follow a volume that moves.
 
 use std::{
     collections::VecDeque,
@@ -21,11 +21,11 @@ pub(super) const MARKER_PREFIX: &str = ".bramble-target-";
 /// How much of a volume to search for backups. The directories that this node has used come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Search {
-    /// None of it, because reading could block. The node's records decide.
+    /// Use only the node's records, because reading the volume could block.
     Records,
-    /// Its first entries, which is enough for a listing.
+    /// Search the first entries, which is enough for a listing.
     Shallow,
-    /// All of it, before it is deleted.
+    /// Search the whole volume, before deleting it.
     Complete,
 }
 

@@ -1,4 +1,4 @@
-//! Fixes a group of volumes at one moment, for local and off-site backups.
+//! Captures a group of volumes at one point in time, for local and off-site backups.
 //!
 //! All nodes pause the users of their files, then the dumps run, and only then may a node read its
 //! files and resume. No file changes while a dump runs, so rows and files agree.
@@ -69,7 +69,7 @@ impl Backups {
         Some(volume.copy.name.clone())
     }
 
-    /// Finds the volumes that a coordinator has asked for.
+    /// Finds the volumes that a coordinator has requested.
     pub(super) async fn sources(&self, volumes: &[VolumeId]) -> Result<Vec<Source>> {
         wait_for_map(|| volumes.iter().all(|id| self.local_name(*id).is_some())).await;
         self.refresh_rules().await?;
@@ -136,8 +136,8 @@ impl Backups {
         Ok(locks)
     }
 
-    /// Pauses the users of the files, and sends each dump to `output`, which must have room for all.
-    /// It follows [`Self::lock_volumes`].
+    /// Pauses the users of the files, and sends each dump to `output`, which must have capacity for
+    /// all. It follows [`Self::lock_volumes`].
     pub(super) async fn pause(
         &self,
         moment: &Moment,

@@ -24,7 +24,7 @@ use crate::tree::path_of;
 
 /// A change waits this long for a backup, or as long as its upload took.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
-/// Transferred between two checks. A smaller file may use the disk's reserve, so that a
+/// The bytes transferred between two checks. A smaller file may use the disk's reserve, so that a
 /// configuration can be corrected on a nearly full disk.
 const CHECK_BYTES: usize = 2 << 20;
 

@@ -203,7 +203,7 @@ fn rename_unless_taken(from: &Path, to: &Path) -> io::Result<bool> {
     match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
         Ok(()) => Ok(true),
         Err(Errno::EXIST) => Ok(false),
-        // NFS lacks the flag. Other nodes use other volume ids, so a local lock is enough.
+        // NFS lacks the flag. Other nodes use other volume IDs, so a local lock is enough.
         Err(Errno::INVAL | Errno::OPNOTSUPP) => {
             let _renaming = RENAMING.lock();
             if to.try_exists()? { Ok(false) } else { fs::rename(from, to).map(|()| true) }

@@ -191,7 +191,8 @@ impl StagedVolume {
                 carry_over(&staging.previous(), staging.target(), directory)?;
             }
             if is_committed && staging.may_hold_previous()? {
-                // One that has no place belongs to a bind mount that the restore has removed.
+                // A checkpoint without a destination belongs to a bind mount that the restore
+                // removed.
                 checkpoint::carry_checkpoints(&staging.previous(), staging.target())?;
             }
             // A cluster that was recovered from an outdated log may not know of the switch.
@@ -202,7 +203,7 @@ impl StagedVolume {
                     path.display()
                 )));
             }
-            // First, so that no late job takes what remains for a whole backup.
+            // Remove the marker first, so that no late job mistakes the rest for a complete backup.
             bramble_durable::remove_file(&staging.file(STAGED))?;
             staging.discard()
         })
@@ -215,12 +216,13 @@ impl StagedVolume {
         restarted
     }
 
-    /// Makes a backup due if the data came from another volume, so that none of its own has it. Other
-    /// restores do not, because each would expire a backup that the owner may want to try next.
+    /// Makes a backup due if the data came from another volume, so that none of its own has it.
+    /// Other restores do not, because each would expire a backup that the administrator may want to
+    /// try next.
     async fn request_backup(&self) {
         let source = self.backups.source(&self.part.name).await.ok();
         let rule = source.and_then(|source| BackupRule::of(&source.labels).ok()?);
-        // It would expire the only backup of the overwritten data.
+        // A new backup would expire the only backup of the overwritten data.
         if rule.is_none_or(|rule| rule.keep < 2) {
             return;
         }

@@ -31,7 +31,7 @@ pub(super) async fn exec(
     Ok((exec.map_err(cannot("start the command in the container"))?, stdin, stdout, stderr))
 }
 
-/// Discards a command's output. Its exit status tells whether it worked.
+/// Discards a command's output. Its exit status indicates success.
 pub(super) async fn drain(mut stream: pipe::Receiver) {
     let _ = copy(&mut stream, &mut sink()).await;
 }

@@ -37,9 +37,9 @@ pub(super) struct Source {
     pub(super) is_file_system: bool,
 }
 
-/// The id in the names of a volume's backups, which scopes their retention and history.
+/// The ID in the names of a volume's backups, which scopes their retention and history.
 ///
-/// A bind mount's own id follows from its node and path, so a new directory at that path inherits
+/// A bind mount's own ID follows from its node and path, so a new directory at that path inherits
 /// it. Its series must differ, or its backups would expire those of the data that was lost.
 pub fn series_of(node: NodeId, copy: &VolumeCopy) -> VolumeId {
     if copy.is_path() { VolumeId::derive(node, &copy.name, copy.fingerprint) } else { copy.id }
@@ -155,8 +155,9 @@ impl Backups {
         })
     }
 
-    /// Fails if a bind's disk has gone since the cluster last heard of it. Backups of the empty mount
-    /// point would expire the good ones. Returns the series of the data that is there now.
+    /// Fails if a bind's disk has disappeared since it was last reported to the cluster. Backups of
+    /// the empty mount point would expire the good ones. Returns the series of the data that is
+    /// there now.
     pub(super) async fn require_present(&self, source: &Source) -> Result<VolumeId> {
         let known = self.cluster.map().volumes.get(&source.id).cloned();
         let Some(known) = known.filter(|volume| volume.copy.is_path()) else {

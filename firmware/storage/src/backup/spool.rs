@@ -185,7 +185,7 @@ impl Drop for SpoolWriter {
 }
 
 impl SpoolReader {
-    /// Returns a function that tells why the writer failed, if it did.
+    /// Returns a function that reports why the writer failed, if it did.
     pub(super) fn failure(&self) -> impl FnOnce() -> Option<String> + use<> {
         let shared = Arc::clone(&self.shared);
         move || shared.lock().end.clone()?.err()

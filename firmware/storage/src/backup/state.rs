@@ -1,4 +1,4 @@
-//! What a node remembers about backups: `backups.json` in its data directory.
+//! A node's persistent backup state: `backups.json` in its data directory.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,8 +42,8 @@ pub struct BackupState {
 
 type ActivityLock = Arc<AsyncMutex<()>>;
 
-/// What only one backup of a volume may do at a time. The two are separate, so that a hung target
-/// does not block off-site backups.
+/// An activity that only one backup of a volume may perform at a time. The two are separate, so
+/// that a hung target does not block off-site backups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Activity {
     /// Writing to a target.
@@ -55,15 +55,15 @@ pub(super) enum Activity {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Saved {
-    /// The leader's last answer, which applies while there is no leader.
+    /// The leader's last response, which applies while there is no leader.
     pub(super) rules: ServiceRules,
-    /// By series, which is the id of a named volume.
+    /// By series, which is the ID of a named volume.
     pub(super) history: BTreeMap<String, BackupHistory>,
     /// The scheduled backups of stacks with a volume on this node, by name.
     pub(super) stacks: BTreeMap<String, BackupHistory>,
     /// The repositories that this node has written to, which may outlive their labels.
     pub(super) repositories: BTreeSet<String>,
-    /// Identifies those of them that are directories, disks or shares.
+    /// Identifies the repositories that are directories, disks or shares.
     pub(super) markers: BTreeMap<String, Markers>,
     /// The names of volumes that were created for a dump that is not loaded yet. A backup of one
     /// would become its latest and hide that dump.

@@ -24,7 +24,7 @@ struct Queue {
     cancel: CancellationToken,
 }
 
-/// The right to change an operation's staged files.
+/// Exclusive access to an operation's staged files.
 #[derive(Debug)]
 pub struct Turn {
     _guard: OwnedMutexGuard<()>,

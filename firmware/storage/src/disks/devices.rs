@@ -20,7 +20,7 @@ use super::{
 
 /// The [`Device::usage`] of an appliance's boot disk and its partitions.
 pub const BOOT_DISK: &str = "boot disk";
-/// Shorter than a client waits for the leader.
+/// Shorter than a client's timeout for the leader's response.
 const TEST_TIMEOUT: Duration = Duration::from_secs(12);
 
 impl Disks {
@@ -123,7 +123,7 @@ impl Disks {
             if !disks.users_of(|number| number == device.number).is_empty() {
                 return refuse("is in use: stop what `bramble disk ls` lists for it");
             }
-            // It may not be mounted. If it stays mounted, the next test says so.
+            // It may not be mounted. If it stays mounted, the next check fails.
             let _ = unmount(layout.disk_mount(&name, &disk), UnmountFlags::empty());
             if device.is_busy() {
                 return refuse("is in use by a backup or by the host");

@@ -128,7 +128,7 @@ pub(super) fn mount(
         quotas = if device.has_quotas() && is_writable(disk) { ",prjquota" } else { "" };
         source = device.path.display().to_string();
     }
-    // File systems without owners must let every container's user in.
+    // File systems without owners must be accessible to every container's user.
     let (kinds, defaults): (&[&str], _) = match disk.file_system.as_str() {
         "ext4" => (&["ext4"], format!("errors=remount-ro{quotas}")),
         "ntfs" => (&["ntfs3", "ntfs"], "umask=022".to_owned()),

@@ -55,7 +55,7 @@ struct Watcher {
     /// The disks that the stored table has.
     stored: Option<DiskSpecs>,
     devices: Vec<BlockDevice>,
-    /// The numbers of unplugged devices that may still be mounted, and when they went.
+    /// The numbers of unplugged devices that may still be mounted, and when they disappeared.
     lost: BTreeMap<String, Instant>,
     /// By mount name.
     memories: BTreeMap<String, (Instant, Memory)>,
@@ -170,7 +170,8 @@ impl Watcher {
         for (name, disk) in own {
             let (key, point) = (disk.mount_name(&name), layout.disk_mount(&name, &disk));
             let is_busy = disks.activities().get(&key).is_some_and(|it| it.running.is_some());
-            // Read after that, because a mount may have finished since the round began.
+            // Read the mounts after `is_busy`, because a mount may have finished since the round
+            // began.
             let current = Mounts::of("self");
             let (since, memory) = self
                 .memories

@@ -54,7 +54,7 @@ fn pages_of_any_size_list_each_entry_once_and_in_order() {
 }
 
 #[test]
-fn links_reach_only_the_volume_s_own_files() {
+fn links_cannot_escape_the_volume() {
     let base = tempfile::tempdir().unwrap();
     let volume = base.path().join("volume");
     fs::create_dir_all(volume.join(".bramble-data-1")).unwrap();

@@ -24,10 +24,10 @@ use super::{
 };
 use crate::{backup::OpenVolume, tree::path_of};
 
-/// What a save may replace.
+/// The existing file that a save may replace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Condition {
-    /// Nothing.
+    /// The file must not exist.
     Absent,
     /// The version that [`VolumeFiles::read`] returned.
     Version(String),
@@ -279,7 +279,7 @@ impl VolumeFiles {
             merge.mounted = self.mounts_at(place, &lock, Path::is_file)?;
         }
         if !merge.mounted.is_empty() {
-            // They must not read a file while its inode is rewritten.
+            // Containers must not read a file while its inode is rewritten.
             self.volume.pause_users(&mut lock)?;
         }
         // A bind mount's inode also identifies its series of backups.

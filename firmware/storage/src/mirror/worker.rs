@@ -259,7 +259,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Offers an image that the catalog lists under this node's previous id.
+    /// Offers an image that the catalog lists under this node's previous ID.
     async fn adopt(&self, replication: &Replication, image: Option<Image>) -> Outcome {
         let (node, copies) = (self.node.disk.node, &replication.copies);
         let is_listed = |image: &Image| copies.values().any(|it| it.id == Some(image.id));

@@ -81,7 +81,7 @@ impl Buffers {
 /// Copies the owner, extended attributes, mode and times.
 pub(crate) fn copy_attributes(from: &File, to: &File) -> io::Result<()> {
     let (status, from, to) = (status_of(from)?, path_of(from), path_of(to));
-    // First, because it clears capabilities and the set-user-ID bit.
+    // Change the owner first, because that clears capabilities and the set-user-ID bit.
     chown(&to, Some(status.stx_uid), Some(status.stx_gid))?;
     let wanted = attribute_names(&from)?;
     for name in attribute_names(&to)?.iter().filter(|name| !wanted.contains(name)) {

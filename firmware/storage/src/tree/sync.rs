@@ -29,7 +29,7 @@ const MAX_FINGERPRINTS: usize = 1 << 20;
 pub(crate) const INODE_BYTES: u64 = 16 << 10;
 /// Two writes this close together may get the same ctime.
 pub(crate) const CLOCK_TICK: Duration = Duration::from_millis(50);
-/// The same, on a file system that stores whole seconds.
+/// The same interval on a file system that stores whole seconds.
 const COARSE_TICK: Duration = Duration::from_secs(2);
 
 /// One pass over a tree or a single file.

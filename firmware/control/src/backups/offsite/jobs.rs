@@ -43,7 +43,7 @@ pub struct SaveJob {
     pub(super) skips_dumps: bool,
 }
 
-/// What restic needs to read a repository on this node.
+/// The restic setup for reading a repository on this node.
 pub(crate) async fn reading_setup(
     control: &Control,
     repository: OffsiteRepository,

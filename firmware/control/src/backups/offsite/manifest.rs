@@ -28,10 +28,10 @@ pub(super) struct Manifest {
     /// The IDs of the volumes whose group could not be saved.
     #[serde(default)]
     pub(super) failed: BTreeSet<String>,
-    /// Those of them that have never been saved with their group.
+    /// The failed volumes that have never been saved with their group.
     #[serde(default)]
     pub(super) separate: BTreeSet<String>,
-    /// What is missing or older than the backup.
+    /// Warnings about data that is missing or older than the backup.
     pub(super) warnings: Vec<String>,
     /// The index in `warnings` for each failed volume, by ID. Earlier releases omit it.
     #[serde(default)]

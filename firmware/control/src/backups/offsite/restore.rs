@@ -66,7 +66,7 @@ pub async fn restore(
         unfinished(&control.cluster.state()).iter().filter(|_| request.volumes.is_empty())
     {
         events.progress(format!("waiting for the running restore {earlier:.12}")).await;
-        // Whatever it leaves undone is planned below.
+        // Any work that it leaves unfinished is planned below.
         let _ =
             operations::wait(&control, &earlier.to_string(), |line| events.progress(line)).await;
     }
@@ -186,7 +186,7 @@ impl<'a> Reader<'a> {
         Ok(batch.into_iter().chain(refusals.into_iter().map(failed)).collect())
     }
 
-    /// The state with the backup's own, if that is to be imported.
+    /// The cluster state after importing the backup's state; `None` if no import is needed.
     async fn state_after_import(&self) -> Result<Option<ClusterState>, ControlError> {
         if self.is_own || self.request.new_name.is_some() {
             return Ok(None);
@@ -219,7 +219,7 @@ impl<'a> Reader<'a> {
                 |other: &SavedVolume| other.name == *name && need(state, other.id) == Need::Restore;
             let skipped = match need(state, *id) {
                 _ if !names.is_empty() && !names.contains(name) => continue,
-                // Of a service's copies on several nodes, the name means the lost ones.
+                // If a service has copies on several nodes, the name selects the lost ones.
                 Need::Nothing if names.is_empty() || (!overwrite && all.iter().any(is_lost)) => {
                     continue;
                 }

@@ -104,7 +104,7 @@ impl OffsiteStack {
                         self.origin
                     )));
                 }
-                // The owner excluded it.
+                // The administrator excluded it.
                 (None, None) => {}
             }
         }

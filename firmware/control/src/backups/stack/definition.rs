@@ -75,7 +75,7 @@ fn running_digest(state: &ClusterState, spec: &cluster::ServiceSpec) -> Option<D
     image.digest.or_else(|| Some(lookup::image(state, &image.name).ok()?.digest))
 }
 
-/// IDs mean nothing once the stack is removed, so references go by name.
+/// IDs mean nothing once the stack is removed, so references use names.
 fn portable_service(state: &ClusterState, spec: &cluster::ServiceSpec) -> ServiceSpec {
     let mut service = ServiceSpec::from_cluster(spec);
     for attachment in &mut service.task_template.networks {

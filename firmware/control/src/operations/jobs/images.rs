@@ -14,7 +14,8 @@ use crate::{
     peer::{self, Call},
 };
 
-/// Fails only if an image is out of reach, because this node may lack its platform or the space.
+/// Fails only if an image is unreachable. Other errors are tolerated, because this node may have a
+/// different platform or too little space.
 pub(super) async fn copy(
     control: &Control,
     images: &BTreeMap<Digest, NodeId>,

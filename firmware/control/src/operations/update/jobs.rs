@@ -1,4 +1,5 @@
-//! What the leader asks of a node during an update. A job continues if its leader is lost.
+//! The jobs that the leader sends to a node during an update. A job continues if its leader is
+//! lost.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

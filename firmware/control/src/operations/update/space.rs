@@ -11,10 +11,10 @@ use bramble_cluster::{
 use super::jobs::{PartJob, on_parts};
 use crate::{Control, ControlError};
 
-/// The size above which the owner is asked once whether a volume is media.
+/// The size above which the administrator is asked once whether a volume is media.
 const LARGE_BYTES: u64 = 2 << 30;
 
-/// Describes the volumes, and says why they do not fit.
+/// Describes the volumes, and reports why they do not fit.
 pub(super) async fn measure(
     control: &Arc<Control>,
     operation: &Operation,

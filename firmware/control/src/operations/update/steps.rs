@@ -28,10 +28,10 @@ use crate::{
     stacks::rollback,
 };
 
-/// The pause between probes grows from the first to the second, so that they do not count as work.
+/// The minimum and maximum probe interval. It grows so that probes do not count as activity.
 const PROBE_INTERVALS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(15)];
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a step is repeated while a node does not answer.
+/// How long a step is retried while a node does not respond.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A step to record, with its messages.

@@ -152,7 +152,7 @@ impl<'a> Root<'a> {
             if path.contains("{{") {
                 return Err(format!("{path} contains a template: use a named volume instead"));
             }
-            // Whether `..` contains `./data` under this or that name depends on the client.
+            // The name under which `..` contains `./data` depends on the client's directory.
             let hidden = facts.relative_mounts().find(|other| {
                 Path::new(other.source).starts_with(source)
                     && below(path, &other.local.relative).is_none()

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn containment_goes_by_components() {
+    fn containment_compares_whole_path_components() {
         assert_eq!(lineage("./a/b").collect::<Vec<_>>(), [".", "./a", "./a/b"]);
         assert_eq!(lineage("../../a").collect::<Vec<_>>(), ["../..", "../../a"]);
         assert_eq!([below("./a", "./ab"), below(".", "../a")], [None, None]);

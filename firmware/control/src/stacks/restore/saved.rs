@@ -26,7 +26,7 @@ use crate::{
     operations::restore::{BackupForm, RestoreSource, WantedVolume},
 };
 
-/// What a restore brings back.
+/// The definition and data to restore.
 #[derive(Default)]
 pub(super) struct SavedStack {
     /// Names the backup and its time.

@@ -1,4 +1,4 @@
-//! Asks the registries which newer images and tags they have. Runs on the leader.
+//! Queries the registries for newer images and tags. Runs on the leader.
 
 use std::{sync::Arc, time::Duration};
 

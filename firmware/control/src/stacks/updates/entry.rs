@@ -17,7 +17,7 @@ use crate::{
     stacks::{deployer::Deployer, load, stored, upload},
 };
 
-/// What the CLI prepares for `stack update -c`, made from the store's entry on the leader.
+/// The equivalent of a `stack update -c` request, built on the leader from the store's entry.
 pub(super) struct EntryUpdate {
     pub(super) request: DeployRequest,
     pub(super) changes: Vec<Change>,

@@ -32,10 +32,11 @@ const CLOCK_INTERVAL: Duration = Duration::from_secs(20);
 /// The minimum time between reactions to changes of the cluster.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The command replaces all settings, so the loop could otherwise undo the owner's change.
+/// The command replaces all settings, so the loop could otherwise undo the administrator's change.
 static SETTINGS_LOCK: Mutex<()> = Mutex::const_new(());
 
-/// What outdates a check: a deployment, the setting, a service's image or the cluster's own tag.
+/// The inputs that invalidate a check: a deployment, the setting, a service's image or the
+/// cluster's own tag.
 type Inputs = (Version, Option<UpdateWindow>, Vec<(ImageReference, Option<Digest>)>);
 
 /// The last check of one stack.

@@ -35,7 +35,7 @@ ServerAliveInterval 30
 ServerAliveCountMax 10
 ";
 
-/// What restic needs to run on this node.
+/// The configuration for running restic on this node.
 #[derive(Debug, Clone)]
 pub struct ResticSetup {
     /// The node's container engine.
@@ -46,7 +46,7 @@ pub struct ResticSetup {
     pub image: Digest,
     /// The host of new snapshots.
     pub host: String,
-    /// Whether the leader understands a volume that has two snapshots.
+    /// Whether the leader supports a volume that has two snapshots.
     pub allows_changes: bool,
 }
 

@@ -99,7 +99,7 @@ fn scan(roots: &[(VolumeId, PathBuf)], markers: &Path) -> Result<Vec<Volume>> {
 fn confirm(volumes: &mut [Volume], listing: impl Read) -> Result<()> {
     for line in BufReader::with_capacity(64 << 10, listing).lines() {
         let line = line.map_err(cannot("list the snapshot"))?;
-        // An entry that is not understood counts as changed.
+        // An entry that cannot be parsed counts as changed.
         let Ok(listed) = serde_json::from_str::<ListedFile>(&line) else { continue };
         let Ok(ctime) = listed.ctime.parse::<jiff::Timestamp>() else { continue };
         for volume in &mut *volumes {

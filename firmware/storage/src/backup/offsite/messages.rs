@@ -21,7 +21,7 @@ const WARNINGS_MAX: usize = 10;
 const METADATA_CALLS: [&str; 6] =
     ["lchown", "chmod", "xattr.", "utimesnano", "failed to restore timestamp", "mknod"];
 
-/// What a command has printed so far, without credentials.
+/// A command's output so far, with credentials redacted.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Messages {
     /// How often a request has failed, and the last cause.

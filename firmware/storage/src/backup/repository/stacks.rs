@@ -33,7 +33,7 @@ pub struct Inventory<T> {
     pub manifests: BTreeMap<String, Option<T>>,
 }
 
-/// What retention reads of a manifest. Every format must keep these keys.
+/// The part of a manifest that retention reads. Every format must keep these keys.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Manifest {

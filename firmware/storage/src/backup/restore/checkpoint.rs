@@ -94,7 +94,7 @@ impl Backups {
 }
 
 impl Checkpoint {
-    /// The space that it needs and has. Fails if the volume could not be reverted. Writes nothing.
+    /// The required and available space. Fails if the volume could not be reverted. Writes nothing.
     pub async fn measure(&self) -> Result<CheckpointSpace> {
         self.volume.require_expected().await?;
         let size = self.volume.growth().sizes().map(|(usable, _)| usable);
@@ -131,7 +131,8 @@ impl Checkpoint {
         sealed
     }
 
-    /// The reasons to ask before reverting, as clauses. Fails if the checkpoint is unusable.
+    /// The reasons to require confirmation before reverting, as clauses. Fails if the checkpoint is
+    /// unusable.
     pub async fn inspect(&self) -> Result<Vec<String>> {
         if self.require_revertible().await? {
             return Ok(Vec::new());

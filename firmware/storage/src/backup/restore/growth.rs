@@ -27,7 +27,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const GROWTH_TIMEOUT: Duration = Duration::from_secs(300);
 /// Above the usage at which the primary requests space. The rest is for the running application.
 const PAUSE_PERCENT: u8 = 82;
-/// Read between two checks. An archive of small files takes up to eight times as much space.
+/// The bytes read between two checks. An archive of small files takes up to eight times as much
+/// space.
 const CHECK_BYTES: usize = 64 << 10;
 
 /// Follows the size of the volume that a restore overwrites.
@@ -73,7 +74,8 @@ impl Growth {
         Paced { input, make_room: Some(self.waiter(directory, runtime, cancel)) }
     }
 
-    /// A function that blocks until there is room, and returns false if the volume cannot grow.
+    /// A function that blocks until there is free space, and returns false if the volume cannot
+    /// grow.
     pub(super) fn waiter(
         self,
         directory: PathBuf,

@@ -29,7 +29,7 @@ const SERVER_GRACE: Duration = Duration::from_secs(60);
 /// The container that loads a dump.
 #[derive(Debug, Clone)]
 pub struct Loader {
-    /// What the database's own container runs.
+    /// The specification of the database's own container.
     pub spec: EffectiveSpec,
     /// Its image, which this node has, as it has the content images of its mounts.
     pub image: Digest,

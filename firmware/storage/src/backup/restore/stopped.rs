@@ -80,7 +80,7 @@ impl StagedVolume {
         result
     }
 
-    /// Keeps a later job from starting containers that their owner has stopped since.
+    /// Keeps a later job from starting containers that a user has stopped since.
     pub(super) async fn forget_users(&self) -> Result<()> {
         self.on_disk("record the restarted containers", |staging| match staging.has(STOPPED)? {
             true => bramble_durable::remove_file(&staging.file(STOPPED)),

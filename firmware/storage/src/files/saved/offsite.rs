@@ -54,7 +54,7 @@ struct Listed {
     mtime: String,
 }
 
-/// What the archive of changes says about a listed path.
+/// The changes that the incremental archive records for a listed path.
 #[derive(Default)]
 struct Changes {
     own: Option<FileEntry>,

@@ -38,7 +38,7 @@ impl Worker {
                 self.spawn(move |it| it.import(&copy, &source, &record))
             }
             Step::Measure => {
-                // If the files cannot be found, the import says so.
+                // If the files cannot be found, the import reports the error.
                 let source = self.source(replication).await.unwrap_or_default();
                 let bytes = self.spawn(move |_| Ok(footprint(&source, || true))).await?;
                 self.propose(

@@ -1,4 +1,4 @@
-//! Deletes a checkpoint, after handing the files that it displaced to their owner.
+//! Deletes a checkpoint, after handing the files that it displaced to the administrator.
 
 use std::{
     ffi::OsStr,
@@ -35,7 +35,7 @@ use crate::{
 
 /// Holds the directory of a volume with bind options, which outlives the volume.
 const LOCATION: &str = "location";
-/// Marks displaced files that their owner has received.
+/// Marks displaced files that the administrator has received.
 const KEPT: &str = "kept";
 
 impl Backups {
@@ -73,7 +73,7 @@ impl Backups {
         if found.is_none_or(|volume| !has_shared_options(&volume.options)) {
             match self.checkpoint(part, key).boxed().await {
                 Ok(checkpoint) => notes.extend(checkpoint.discard(keeps_displaced).boxed().await?),
-                // No checkpoint can have been made there, or it goes with its image.
+                // Either no checkpoint can exist there, or it is deleted with the volume's image.
                 Err(BackupError::Invalid(_)) => {}
                 Err(BackupError::Unavailable(_)) if !is_known => {}
                 Err(error) => return Err(error),
@@ -118,14 +118,14 @@ impl Store {
             let reason = format!("cannot move the newer files out of {}: {error}", path.display());
             io::Error::new(error.kind(), reason)
         })?;
-        // First, so that no later job trusts what remains.
+        // Remove the marker first, so that no later job trusts a partly deleted checkpoint.
         bramble_durable::remove_file(&staging.file(BEGUN))?;
         bramble_durable::remove_file(&staging.file(SEALED))?;
         staging.discard()?;
         Ok(place.map(|place| format!("the newer files of {} are in {place}", self.name)))
     }
 
-    /// Returns where they are.
+    /// Preserves the displaced files, and returns their new location.
     pub(super) fn keep_displaced(&self) -> io::Result<String> {
         let (staging, suffix) = (&self.staging, format!(".newer-{:.8}", self.key));
         if !staging.file("").file_name().is_some_and(Replacement::is_staging) {

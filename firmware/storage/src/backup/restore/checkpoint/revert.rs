@@ -18,7 +18,7 @@ pub(super) const IRREPLACEABLE: &str = "irreplaceable";
 /// Marks displaced files that were deleted for their space.
 pub(super) const DROPPED: &str = "dropped";
 
-/// Gets whether the displaced files are disposable.
+/// A step of a revert. The flag is set if the displaced files are disposable.
 type Step = fn(&Store, bool) -> io::Result<()>;
 
 /// After an interruption, all steps run again.

@@ -20,7 +20,7 @@ use crate::{
 
 /// A request waits for the count. If it is too low, the pre-copy fails, also before anything stops.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Written between two checks of the free space.
+/// The bytes written between two checks of the free space.
 const CHECK_BYTES: u64 = 512 << 10;
 const RESERVE_INODES: u64 = 128;
 /// With less than this, or than a hundredth of a small disk, writes are about to fail.

@@ -112,7 +112,7 @@ fn the_seal_is_exact_after_concurrent_changes_and_interruptions() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn every_kind_of_file_and_change_comes_back() {
+fn every_kind_of_file_and_change_is_restored() {
     let scene = Scene::new(Kind::Named);
     tree("create", &scene.path(""));
     scene.precopy();
