@@ -47,14 +47,14 @@ pub enum NodeMessage {
     Images {
         /// Chosen by the node. Echoed in the response.
         sequence: u64,
-        /// Their `holders` are ignored.
+        /// The images. Their `holders` are ignored.
         images: Vec<Image>,
     },
     /// The node's description has changed, for example its address.
     Describe(NodeDescription),
     /// The node is about to shut down, so its tasks should start elsewhere first.
     Leaving,
-    /// The result of a prefetch. Repeated until the orders reflect it.
+    /// The result of a prefetch. Repeated until the prefetch requests reflect it.
     Prefetched(PrefetchReport),
 }
 

@@ -229,7 +229,7 @@ impl Trust {
     }
 
     /// Whether the saved list lacks one of the other `managers`. That one may soon be the only
-    /// manager, and after a restart this node would then have no way to the leader.
+    /// manager, and after a restart this node would then be unable to reach the leader.
     pub(crate) fn has_unsaved_manager(&self, managers: &[Peer]) -> bool {
         self.member().is_some_and(|member| {
             let mut others = managers.iter().filter(|peer| peer.id != self.0.identity.id());
@@ -343,7 +343,7 @@ impl Trust {
             .with_client_cert_verifier(Arc::new(verifier))
             .with_single_cert(chain, key.into())
             .map_err(MembershipError::Tls)?;
-            // A resumed session would not show its certificate again.
+            // A resumed session would not present its certificate again.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
             config.alpn_protocols = protocols;

@@ -168,12 +168,12 @@ mod tests {
         while let Some(permit) = anybody(&limit, 1, now) {
             permit.failed(now);
             attempts += 1;
-            assert!(attempts <= FAILURES, "nobody stops the source");
+            assert!(attempts <= FAILURES, "the source is never throttled");
         }
         assert_eq!(attempts, FAILURES);
         assert!(anybody(&limit, 2, now).is_some());
         assert!(anybody(&limit, 1, now + FORGIVEN_AFTER).is_some());
-        let permit = anybody(&limit, 1, now + FORGIVEN_AFTER).expect("one was forgiven");
+        let permit = anybody(&limit, 1, now + FORGIVEN_AFTER).expect("one failure has expired");
         permit.failed(now + FORGIVEN_AFTER);
         assert!(anybody(&limit, 1, now + FORGIVEN_AFTER).is_none());
         assert!(anybody(&limit, 1, now + FORGIVEN_AFTER * 2 * FAILURES).is_some());
@@ -186,7 +186,11 @@ mod tests {
             permit.failed(now);
         }
         let container: Vec<_> = (0..PENDING_OF_SOURCE)
-            .map(|_| limit.permit(source(1), Origin::Member, now).expect("a member lives there"))
+            .map(|_| {
+                limit
+                    .permit(source(1), Origin::Member, now)
+                    .expect("a member's address is not throttled")
+            })
             .collect();
         let board = limit.permit(source(1), Origin::Member, now).expect("the same");
         assert!(has_lost(&container[0]) && !has_lost(&container[1]) && !has_lost(&board));
@@ -198,13 +202,13 @@ mod tests {
         let strangers: Vec<_> =
             (0..1_000).filter_map(|number| anybody(&limit, 1 + number % 45, now)).collect();
         assert_eq!(limit.lock().pending(), PENDING);
-        let board = anybody(&limit, 99, now).expect("there is room for whoever comes");
+        let board = anybody(&limit, 99, now).expect("a new source always gets a permit");
         let more: Vec<_> =
             (0..1_000).filter_map(|number| anybody(&limit, 1 + number % 45, now)).collect();
-        assert!(!has_lost(&board), "it holds one place, they hold many");
+        assert!(!has_lost(&board), "sources with more permits are evicted first");
         assert_eq!(limit.lock().pending(), PENDING);
         drop((board, strangers, more));
-        assert_eq!(limit.lock().pending(), 0, "all places are given back");
+        assert_eq!(limit.lock().pending(), 0, "all permits are released");
     }
 
     #[test]

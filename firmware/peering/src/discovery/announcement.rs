@@ -156,7 +156,7 @@ mod tests {
             let properties = announcement.properties().into_iter();
             let properties: Vec<_> =
                 properties.map(|(key, value)| (key.to_owned(), value.into_bytes())).collect();
-            // One TXT record of at most 400 bytes: a packet holds several nodes.
+            // The TXT record must stay within 400 bytes, so that one packet holds several nodes.
             let bytes: usize = properties.iter().map(|(key, value)| 2 + key.len() + value.len()).sum();
             proptest::prop_assert!(bytes < 400, "{}", bytes);
             prop_assert_eq!(parse(&properties), Some(announcement));

@@ -126,7 +126,7 @@ impl Directory {
         });
     }
 
-    /// Forgets everything: this node left its cluster.
+    /// Clears the directory after this node has left its cluster.
     pub(crate) fn clear(&self) {
         self.change(|book| {
             *book = Book::default();

@@ -64,7 +64,7 @@ impl Interfaces {
                 addresses.push(SocketAddr::new(ip, port));
             }
         }
-        // IPv4 first: it is what home networks route.
+        // IPv4 comes first, because home networks route it.
         addresses.sort_by_key(SocketAddr::is_ipv6);
         addresses.dedup();
         addresses

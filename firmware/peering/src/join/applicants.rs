@@ -26,23 +26,23 @@ const NAME: usize = 63;
 /// A node waiting for approval to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applicant {
-    /// The digest of its public key.
+    /// The digest of the node's public key.
     pub key: Digest,
-    /// Its self-reported host name.
+    /// The node's self-reported host name.
     pub hostname: String,
-    /// The source address of its request.
+    /// The source address of the node's request.
     pub address: IpAddr,
-    /// Its node ID.
+    /// The node ID.
     pub node: NodeId,
-    /// Whether it is approved, so that its next request succeeds.
+    /// Whether the node is approved, so that its next request succeeds.
     pub has_consent: bool,
-    /// Its self-reported model.
+    /// The node's self-reported model.
     pub model: String,
-    /// Its self-reported serial number.
+    /// The node's self-reported serial number.
     pub serial: String,
-    /// Its self-reported MAC address.
+    /// The node's self-reported MAC address.
     pub mac: String,
-    /// Whether its release can blink on request and accept a name.
+    /// Whether the node's release can blink on request and accept a name.
     pub is_current: bool,
     /// The name that the administrator chose, or empty.
     name: String,

@@ -49,9 +49,9 @@ const COMMON_NAMES: [&str; 2] = ["bramble.local", "localhost"];
 
 /// A client's certificate and private key. The cluster stores neither.
 pub struct Credentials {
-    /// The certificate, PEM.
+    /// The certificate in PEM.
     pub certificate: String,
-    /// The private key, PEM.
+    /// The private key in PEM.
     pub private_key: String,
     /// The digest of the public key, for [`Access::key`].
     pub key: Digest,
@@ -242,7 +242,7 @@ fn config(
         .with_protocol_versions(&[&TLS13, &TLS12])?
         .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(certificate);
-    // A resumed session would not show its certificate again.
+    // A resumed session would not present its certificate again.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];

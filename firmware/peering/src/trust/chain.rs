@@ -58,7 +58,7 @@ mod tests {
         let found: Vec<_> = split(&both).iter().map(|it| it.len()).collect();
         assert_eq!(found, [4, 260, 4]);
         assert_eq!(first(&both), short);
-        assert_eq!(split(&long[..259]), [], "it is cut off");
+        assert_eq!(split(&long[..259]), [], "truncated input");
         assert_eq!(split(&[1, 1, 1]), []);
     }
 

@@ -224,7 +224,7 @@ mod tests {
         let learning = clock(directory.path())?;
         learning.learn(PEER, told);
         assert!(learning.now() >= told);
-        assert!(learning.own() < told, "others hear what this clock shows, not what they said");
+        assert!(learning.own() < told, "peers receive the local time, not their own reports");
         learning.save()?;
         assert!(clock(directory.path())?.now() >= told);
         Ok(())

@@ -50,7 +50,7 @@ impl DiskKey {
         let nonce = Nonce::assume_unique_for_key(start);
         let inside = &mut sealed[NONCE_LEN..];
         let tag = self.0.sealing.seal_in_place_separate_tag(nonce, Aad::from(place), inside);
-        sealed.extend_from_slice(tag.expect("nothing has 256 GiB").as_ref());
+        sealed.extend_from_slice(tag.expect("values are smaller than 256 GiB").as_ref());
         sealed
     }
 

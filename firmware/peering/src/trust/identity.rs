@@ -97,7 +97,7 @@ impl Identity {
         PublicKey(bytes)
     }
 
-    /// The private key, PKCS #8 DER.
+    /// The private key in PKCS #8 DER.
     pub(crate) fn private_key(&self) -> &[u8] {
         &self.private_key
     }
@@ -147,7 +147,7 @@ pub fn forget_identity(directory: &Path) -> Result<(), IdentityError> {
     private_file::remove(&directory.join(FILE)).map_err(IdentityError::Store)
 }
 
-/// 128 random bits; `None` if the operating system has none.
+/// Generates 128 random bits. Returns `None` if the system random number generator fails.
 pub(crate) fn draw() -> Option<u128> {
     let mut bytes = [0; 16];
     SystemRandom::new().fill(&mut bytes).ok()?;
@@ -184,7 +184,7 @@ mod tests {
         let directory = tempfile::tempdir()?;
         let path = directory.path().join(FILE);
         std::fs::write(&path, b"scribble")?;
-        let error = Identity::load_or_create(directory.path()).expect_err("it is damaged");
+        let error = Identity::load_or_create(directory.path()).expect_err("the file is corrupt");
         assert!(matches!(error, IdentityError::Damaged { .. }), "{error}");
         assert_eq!(std::fs::read(&path)?, b"scribble");
         Ok(())

@@ -55,7 +55,7 @@ mod tests {
         let locked = secret.lock(&key);
         assert!(LogSecret::unlock(&locked, &other).is_none());
         let sealed = secret.disk_key().seal(b"here", b"hunter2");
-        let opened = LogSecret::unlock(&locked, &key).expect("it is the key").disk_key();
+        let opened = LogSecret::unlock(&locked, &key).expect("the key is correct").disk_key();
         assert_eq!(opened.open(b"here", &sealed).as_deref(), Some(&b"hunter2"[..]));
     }
 }

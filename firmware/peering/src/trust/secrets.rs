@@ -100,7 +100,7 @@ impl ChannelBinding {
 }
 
 impl Proof {
-    /// Proves `secret` on the connection that `binding` names.
+    /// Proves knowledge of `secret` on the connection that `binding` identifies.
     pub(crate) fn make(secret: &[u8], side: Side, binding: &ChannelBinding) -> Self {
         let tag = hmac::sign(&hmac::Key::new(HMAC_SHA256, secret), &side.statement(binding));
         let mut bytes = [0; 32];

@@ -116,7 +116,7 @@ impl Manager {
         board.peering.set_status(MemberStatus { is_manager: true, ..Default::default() });
         board.peering.directory().set_managers(&[board.peer()]);
         let ledger = Arc::new(Mutex::new(book));
-        let admissions = board.peering.admissions().expect("nobody took them yet");
+        let admissions = board.peering.admissions().expect("the queue is not taken yet");
         let task = tokio::spawn(admit(board.peering.clone(), ledger.clone(), admissions));
         Ok(Self { board, ledger, task })
     }
@@ -184,7 +184,7 @@ pub(crate) async fn send(stream: &mut PeerStream, bytes: &[u8]) -> std::io::Resu
 pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();
     while !holds() {
-        assert!(start.elapsed() < PATIENCE, "waited in vain until {what}");
+        assert!(start.elapsed() < PATIENCE, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -193,6 +193,6 @@ pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     match timeout(PATIENCE, future).await {
         Ok(value) => value,
-        Err(_) => panic!("waited in vain for {what}"),
+        Err(_) => panic!("timed out waiting for {what}"),
     }
 }

@@ -153,11 +153,11 @@ async fn a_relayed_join_fails() -> anyhow::Result<()> {
     assert!(is_not_proven(&joined), "{joined:?}");
     soon("the machine", between).await??;
     assert!(!board.is_member());
-    assert!(manager.asked().is_empty(), "the manager heard of it");
+    assert!(manager.asked().is_empty(), "the request reached the manager");
 
     // The captured traffic contains neither the key nor a reusable proof.
     let question = overheard.recv().await.expect("a question");
-    let answer = overheard.recv().await.expect("an answer");
+    let answer = overheard.recv().await.expect("a response");
     for bytes in [&question, &answer] {
         assert!(!bytes.windows(32).any(|window| window == [1; 32]), "the key was sent");
     }
@@ -186,7 +186,7 @@ async fn a_replayed_proof_is_rejected() -> anyhow::Result<()> {
     let waiting = tokio::spawn(async move { impostor.accept().await });
     let joined = careful.peering.join_with_token(&secrets.worker, &addresses_of_impostor).await;
     assert!(matches!(joined, Err(JoinError::Unreachable(_))), "{joined:?}");
-    assert!(waiting.await?.is_err(), "TLS was agreed with an impostor");
+    assert!(waiting.await?.is_err(), "the TLS handshake succeeded with an impostor");
 
     // The captured proof is invalid on the impostor's own connection to the manager.
     let mut connection = call(manager.peering().listen_address(), Protocol::Join).await?;
@@ -197,7 +197,7 @@ async fn a_replayed_proof_is_rejected() -> anyhow::Result<()> {
     let Ask::V1 { credential: Credential::Key(proof), node, description, public_key, possession } =
         question
     else {
-        panic!("it proves the key");
+        panic!("expected a proof of the cluster key");
     };
     for credential in [Credential::Token(proof), Credential::Certificate] {
         let mut connection = call(manager.peering().listen_address(), Protocol::Join).await?;
@@ -226,7 +226,9 @@ async fn an_admission_without_proof_of_the_key_is_rejected() -> anyhow::Result<(
             let mut joiner = impostor.accept().await?;
             let Ask::V1 { credential, node, public_key, .. } =
                 postcard::from_bytes(&read_frame(&mut joiner).await?)?;
-            let Credential::Key(proof) = credential else { panic!("it proves the key") };
+            let Credential::Key(proof) = credential else {
+                panic!("expected a proof of the cluster key")
+            };
             let subject = bramble_peering::authority::Subject {
                 cluster: cluster.id,
                 node,

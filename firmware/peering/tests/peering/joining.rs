@@ -64,13 +64,13 @@ async fn a_node_with_another_key_never_joins() -> anyhow::Result<()> {
     for _ in 0..5 {
         let refused = stranger.peering.join(&manager.peer()).await;
         let Err(JoinError::Refused { refusal: JoinRefusal::NotProven, .. }) = refused else {
-            panic!("it was let in: {refused:?}");
+            panic!("expected a rejection, got {refused:?}");
         };
         let refused = keyless.peering.join(&manager.peer()).await;
         assert!(matches!(refused, Err(JoinError::NoKey)), "{refused:?}");
     }
     assert_eq!(*stranger.peering.membership().borrow(), Membership::Seeking);
-    assert!(manager.asked().is_empty(), "the manager never heard of it");
+    assert!(manager.asked().is_empty(), "the request must not reach the manager");
     Ok(())
 }
 
@@ -83,9 +83,9 @@ async fn repeated_wrong_keys_are_throttled() -> anyhow::Result<()> {
         let refused = stranger.peering.join(&manager.peer()).await;
         refusals += usize::from(matches!(refused, Err(JoinError::Refused { .. })));
     }
-    assert!((20..40).contains(&refusals), "{refusals} of 60 guesses were judged");
+    assert!((20..40).contains(&refusals), "{refusals} of 60 attempts were checked");
     // The throttle expires.
-    soon("another try", async {
+    soon("the throttle to expire", async {
         while !matches!(
             stranger.peering.join(&manager.peer()).await,
             Err(JoinError::Refused { .. })
@@ -247,7 +247,7 @@ async fn a_node_can_rejoin_after_leaving() -> anyhow::Result<()> {
     let left = board.peering.connect_to(manager.board.id(), Protocol::Session).await;
     assert!(left.is_err());
     let board = Board::on(board.off().await, Some(KEY)).await?;
-    assert!(!board.is_member(), "it stays out after a restart");
+    assert!(!board.is_member(), "the node is still not a member after a restart");
     board.peering.join(&manager.peer()).await?;
     manager.peering().set_status(MemberStatus::default());
     Ok(())

@@ -56,12 +56,12 @@ async fn a_removed_node_is_refused() -> anyhow::Result<()> {
 
     manager.peering().set_members(without(board.id()));
     // Existing connections close immediately on both sides.
-    let ended = soon("the end here", waiting).await?;
+    let ended = soon("the local end to close", waiting).await?;
     assert!(
         matches!(&ended, Err(error) if error.kind() == ErrorKind::ConnectionAborted),
         "{ended:?}"
     );
-    let ended = soon("the end there", there.read_u8()).await;
+    let ended = soon("the remote end to close", there.read_u8()).await;
     assert!(ended.is_err());
     // New connections fail in both directions, with the reason.
     let refused = board.peering.connect_to(manager.board.id(), Protocol::Session).await;
@@ -96,8 +96,8 @@ async fn a_worker_refuses_a_node_that_was_removed() -> anyhow::Result<()> {
 
     // A worker has no log and sees only that the node is missing from the list.
     tell_members(&worker.peering, &manager, &[removed.id()]);
-    assert!(soon("the end here", waiting).await?.is_err());
-    assert!(soon("the end there", there.read_u8()).await.is_err());
+    assert!(soon("the local end to close", waiting).await?.is_err());
+    assert!(soon("the remote end to close", there.read_u8()).await.is_err());
     for protocol in [Protocol::Api, Protocol::Session, Protocol::Blob, Protocol::Raft] {
         let refused = removed.peering.connect(&worker.peer(), protocol).await;
         let is_told =
@@ -206,7 +206,7 @@ async fn unserved_protocols_are_rejected() -> anyhow::Result<()> {
             Ok(stream) => waiting.push(stream),
             Err(error) => break error,
         }
-        assert!(waiting.len() < 1_000, "the queue grows for ever");
+        assert!(waiting.len() < 1_000, "the queue is unbounded");
     };
     let is_told = matches!(&refused, ConnectError::Refused { refusal: Refusal::Busy, .. });
     assert!(is_told, "{refused:?}");
@@ -302,7 +302,7 @@ async fn idle_untrusted_connections_do_not_block_members() -> anyhow::Result<()>
     }
     board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
     // The accepted connections time out.
-    soon("the silent to be dropped", async {
+    soon("idle connections to be dropped", async {
         for stream in &mut silent {
             let _ = stream.read_to_end(&mut Vec::new()).await;
         }

@@ -29,7 +29,7 @@ async fn found_cluster(station: &Station) -> Manager {
     let directory = station.directory.clone();
     let founded =
         station.on(|peering| async move { Manager::found_on(Board { peering, directory }) });
-    founded.await.expect("it founds a cluster")
+    founded.await.expect("bootstrap succeeds")
 }
 
 #[tokio::test]
@@ -75,7 +75,7 @@ async fn a_new_cluster_is_discovered_and_joined_and_tracks_address_changes() -> 
     let (one, two, three) =
         (segment.board(1, Some(KEY))?, segment.board(2, Some(KEY))?, segment.board(3, Some(KEY))?);
     let founder = one.peering.node_id();
-    eventually("the founder is seen", || found(&two.peering).contains(&founder)).await;
+    eventually("the first node is discovered", || found(&two.peering).contains(&founder)).await;
     let manager = found_cluster(&one).await;
     let founded = Instant::now();
     let cluster = look(&manager.ledger, |book| book.cluster.clone());
@@ -147,7 +147,7 @@ async fn the_leader_answers_to_bramble_local() -> anyhow::Result<()> {
 /// Resolves `bramble.local` with an empty cache.
 async fn resolve() -> BTreeSet<IpAddr> {
     let daemon = ServiceDaemon::new().expect("mDNS starts");
-    let events = daemon.resolve_hostname("bramble.local.", Some(1_500)).expect("it asks");
+    let events = daemon.resolve_hostname("bramble.local.", Some(1_500)).expect("a query is sent");
     let mut addresses = BTreeSet::new();
     while let Ok(event) = events.recv_async().await {
         match event {
@@ -192,7 +192,7 @@ async fn a_restart_is_not_reported_as_a_duplicate_identity() -> anyhow::Result<(
     let witness = segment.board(3, Some(KEY))?;
     let one = segment.board(1, Some(KEY))?;
     let (id, directory) = (one.peering.node_id(), one.directory.clone());
-    eventually("it is found", || found(&witness.peering).contains(&id)).await;
+    eventually("the node is discovered", || found(&witness.peering).contains(&id)).await;
     // Power cycle: a new instance at a new address.
     one.cut()?;
     drop(one);
@@ -220,7 +220,7 @@ async fn a_neighbour_is_forgotten_after_a_goodbye_or_failed_verification() -> an
     eventually("both are found", || found(&one.peering).len() == 2).await;
     let start = Instant::now();
     two.shut_down().await;
-    eventually("it is forgotten", || !found(&one.peering).contains(&second)).await;
+    eventually("the node is forgotten", || !found(&one.peering).contains(&second)).await;
     let farewell = start.elapsed();
     assert!(farewell < Duration::from_secs(3), "{farewell:?}");
     // A live neighbour passes verification.
@@ -230,7 +230,7 @@ async fn a_neighbour_is_forgotten_after_a_goodbye_or_failed_verification() -> an
     three.cut()?;
     let start = Instant::now();
     one.peering.doubt(third);
-    eventually("it is forgotten", || !found(&one.peering).contains(&third)).await;
+    eventually("the node is forgotten", || !found(&one.peering).contains(&third)).await;
     println!("farewell {farewell:?}, doubted in vain {:?}", start.elapsed());
     Ok(())
 }

@@ -80,7 +80,7 @@ async fn an_expired_certificate_is_valid_only_for_renewal() -> anyhow::Result<()
     board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
     tokio::time::sleep(Duration::from_secs(4)).await;
     let refused = board.peering.connect_to(manager.board.id(), Protocol::Session).await;
-    assert!(refused.is_err(), "the certificate has run out");
+    assert!(refused.is_err(), "the certificate has expired");
     // The node renews when it returns from a long outage.
     let directory = board.off().await;
     look(&manager.ledger, |book| {
@@ -117,7 +117,7 @@ async fn known_members_reconnect_with_expired_certificates() -> anyhow::Result<(
     let (one, other) = (one.await?, other.await?);
     let now = one.peering.clock().now();
     let shown = NodeCertificate::verify(&member(&one).certificate, &member(&one).authority)?;
-    assert!(shown.has_run_out(now), "nobody gives it another");
+    assert!(shown.has_run_out(now), "the certificate is not renewed");
     let _incoming = other.peering.incoming(Protocol::Raft);
     one.peering.connect(&other.peer(), Protocol::Raft).await?;
     Ok(())

@@ -161,7 +161,7 @@ impl Station {
         task: impl FnOnce(Peering) -> F,
     ) -> T {
         let running = self.runtime.spawn(task(self.peering.clone()));
-        running.await.expect("the board is on and does not panic")
+        running.await.expect("the node is running and does not panic")
     }
 
     /// Pulls the cable.

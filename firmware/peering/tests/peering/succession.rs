@@ -13,7 +13,7 @@ fn wanted(manager: &Manager) -> MappedAuthority {
     look(&manager.ledger, |book| {
         let digest = fingerprint(&book.cluster.authority.certificate);
         let former = book.cluster.former_authorities.iter().filter(|former| former.is_trusted);
-        MappedAuthority { digest, former: u32::try_from(former.count()).expect("a few") }
+        MappedAuthority { digest, former: u32::try_from(former.count()).expect("the number fits") }
     })
 }
 
@@ -37,7 +37,7 @@ fn signer(board: &Board) -> Option<bramble_cluster::Digest> {
 async fn follow(manager: &Manager, board: &Board) {
     let wanted = wanted(manager);
     board.peering.set_authority(Some(wanted));
-    eventually("it has a certificate of the new authority", || {
+    eventually("the node has a certificate from the new CA", || {
         signer(board) == Some(wanted.digest)
     })
     .await;
@@ -56,7 +56,7 @@ async fn nodes_adopt_a_new_ca_one_by_one_even_after_missed_rotations() -> anyhow
     let (early, late) = (manager.joined_by(KEY).await?, manager.joined_by(KEY).await?);
     let _queues = [&manager.board, &early].map(|it| it.peering.incoming(Protocol::Session));
     meet(&manager, &early).await?;
-    assert_eq!(signer(&early), None, "there was never another");
+    assert_eq!(signer(&early), None, "the CA has never been rotated");
     let directory = late.off().await;
 
     for _ in 0..2 {
@@ -85,7 +85,7 @@ async fn nodes_adopt_a_new_ca_one_by_one_even_after_missed_rotations() -> anyhow
     let wanted = wanted(&manager);
     for board in [&manager.board, &early, &late] {
         board.peering.set_authority(Some(wanted));
-        eventually("it trusts the present one alone", || {
+        eventually("the node trusts only the current CA", || {
             let membership = board.peering.membership();
             let membership = membership.borrow();
             let authority = membership.member().map(|member| member.authority.clone());
@@ -110,6 +110,6 @@ async fn a_certificate_from_a_distrusted_ca_is_rejected() -> anyhow::Result<()> 
     manager.peering().set_authority(Some(wanted(&manager)));
     follow(&manager, &manager.board).await;
     let refused = board.peering.connect(&manager.peer(), Protocol::Session).await;
-    assert!(refused.is_err(), "nobody believes the old one any more");
+    assert!(refused.is_err(), "the old CA is no longer trusted");
     Ok(())
 }

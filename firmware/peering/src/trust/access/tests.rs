@@ -146,7 +146,7 @@ fn a_known_client_connects_under_every_server_name() -> anyhow::Result<()> {
         scene.shake(name, shown, &TLS13)?;
         scene.shake(name, shown, &TLS12)?;
     }
-    assert!(scene.shake("10.0.0.2", shown, &TLS13).is_err(), "another board's address");
+    assert!(scene.shake("10.0.0.2", shown, &TLS13).is_err(), "another node's address");
     Ok(())
 }
 
@@ -175,7 +175,7 @@ fn client_credentials_survive_ca_rotation() -> anyhow::Result<()> {
     }
     scene.authority = cluster.authority.clone();
     let shown = Some((&*laptop.certificate, &*laptop.private_key));
-    assert!(scene.shake("pi-1", shown, &TLS13).is_err(), "it does not know the new one");
+    assert!(scene.shake("pi-1", shown, &TLS13).is_err(), "the client does not trust the new CA");
     scene.links = authority::links(&cluster);
     scene.shake("pi-1", shown, &TLS13)?;
     scene.shake("pi-1", shown, &TLS12)
@@ -198,7 +198,7 @@ fn unauthorized_clients_fail_the_handshake() -> anyhow::Result<()> {
     let same_id = scene.give(1, false, NOW + HOUR)?;
     assert!(refused(Some(&same_id)).contains("Revoked"), "another key");
     scene.maps.send_replace(Arc::default());
-    assert!(refused(Some(&laptop)).contains("Revoked"), "it was withdrawn");
+    assert!(refused(Some(&laptop)).contains("Revoked"), "revoked credentials");
     let late = scene.give(3, true, NOW - Duration::from_secs(2))?;
     assert!(refused(Some(&late)).contains("Revoked"), "{}", refused(Some(&late)));
     Ok(())
