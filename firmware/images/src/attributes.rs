@@ -15,7 +15,7 @@ pub(super) type Attribute = (Vec<u8>, Vec<u8>);
 
 /// The prefix of access control lists.
 pub(super) const ACL: &[u8] = b"system.posix_acl_";
-/// What an image may set. Others control the kernel, `trusted.overlay.*` above all.
+/// The attributes that an image may set. Others, notably `trusted.overlay.*`, control the kernel.
 const OWN: [&[u8]; 3] = [b"user.", b"security.capability", ACL];
 /// The kernel's limit for a list of names, and for one value.
 const BYTES: usize = 64 << 10;
@@ -97,7 +97,7 @@ fn unescape(mut rest: &[u8]) -> Vec<u8> {
 }
 
 fn names(file: BorrowedFd<'_>) -> io::Result<Vec<Vec<u8>>> {
-    // Most files have none, which takes no buffer to learn.
+    // Most files have no attributes, and checking that needs no buffer.
     if flistxattr_query(file) == Ok(0) {
         return Ok(Vec::new());
     }

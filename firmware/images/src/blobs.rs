@@ -57,7 +57,7 @@ pub enum BlobError {
         /// The actual digest.
         found: Digest,
     },
-    /// It is too large.
+    /// The blob is too large.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
     /// The disk is full.
@@ -175,7 +175,7 @@ impl BlobStore {
         }
     }
 
-    /// Reads a manifest, index or configuration: small, so its digest is checked again.
+    /// Reads a manifest, index or configuration. These are small, so the digest is verified again.
     pub(super) fn read_document(&self, digest: Digest) -> Result<Vec<u8>, BlobError> {
         let (file, size) = self.open_blob(digest, None)?;
         let limit = self.limits.document_bytes;
@@ -331,7 +331,7 @@ impl SpooledBlob {
         self.size
     }
 
-    /// Reads it as a document of at most `limit` bytes.
+    /// Reads the file into memory, failing if it exceeds `limit` bytes.
     pub(super) fn read(&self, limit: u64) -> Result<Vec<u8>, BlobError> {
         if self.size > limit {
             let what = "size of a manifest, index or configuration in bytes";

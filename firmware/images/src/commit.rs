@@ -23,19 +23,19 @@ pub enum CommitError {
     /// The container has no root file system on this node.
     #[error("container {container} has no file system on this node")]
     UnknownContainer {
-        /// The name of its root file system.
+        /// The name of the container's root file system.
         container: String,
     },
     /// The container's image was removed.
     #[error("the image of container {container} was removed: its layers cannot be reused")]
     ImageGone {
-        /// The name of its root file system.
+        /// The name of the container's root file system.
         container: String,
     },
     /// The container's image cannot be read.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Its root file system cannot be unmounted or moved.
+    /// The container's root file system cannot be unmounted or moved.
     #[error(transparent)]
     Rootfs(#[from] RootfsError),
     /// An archive of files cannot be read.

@@ -31,7 +31,7 @@ pub struct ImageConfig {
     pub stop_signal: Option<String>,
     /// Paths that get anonymous volumes.
     pub volumes: BTreeSet<String>,
-    /// Ports that it listens on (`80/tcp`).
+    /// The exposed ports, such as `80/tcp`.
     pub exposed_ports: BTreeSet<String>,
     /// The health check.
     pub healthcheck: Option<Healthcheck>,
@@ -40,7 +40,7 @@ pub struct ImageConfig {
 }
 
 impl ImageConfig {
-    /// Reads a configuration, of the OCI image specification or Docker's (which adds to it).
+    /// Parses an OCI image configuration, including Docker's extensions.
     pub fn parse(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         let RawConfig { architecture, os, created, config, rootfs } =
             serde_json::from_slice(bytes)?;
@@ -137,7 +137,7 @@ mod tests {
     use super::{Duration, ImageConfig};
 
     #[test]
-    fn everything_that_docker_writes_is_read() {
+    fn all_docker_fields_are_parsed() {
         let config = ImageConfig::parse(
             br#"{"architecture":"arm64","os":"linux","created":"2026-01-01T00:00:00Z",
                 "config":{"Hostname":"","User":"65534:65534","ExposedPorts":{"80/tcp":{},"53/udp":{}},

@@ -33,7 +33,7 @@ pub enum DifferenceKind {
 /// A path that differs from the image.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Difference {
-    /// The path, absolute.
+    /// The absolute path.
     pub path: String,
     /// The kind of change.
     pub kind: DifferenceKind,
@@ -266,6 +266,6 @@ mod tests {
         let mut comparison = Comparison::new(vec![open("lower")]);
         comparison.compare(open("upper")).unwrap();
         let told: Vec<_> = comparison.found.iter().map(|change| change.path.as_str()).collect();
-        assert_eq!(told, ["/srv"], "somebody was there");
+        assert_eq!(told, ["/srv"], "the container modified this directory");
     }
 }

@@ -15,7 +15,7 @@ use super::{
 pub struct Draft {
     /// The configuration as OCI JSON.
     document: String,
-    /// The archives of its layers, lowest first.
+    /// The archives of the draft's layers, lowest first.
     blobs: Vec<Descriptor>,
     /// The layers' diff IDs.
     layers: Vec<Digest>,
@@ -100,12 +100,12 @@ impl Draft {
         self.image.unwrap_or_else(manifest)
     }
 
-    /// Its configuration, as JSON.
+    /// The draft's configuration, as JSON.
     pub fn document(&self) -> &str {
         &self.document
     }
 
-    /// Its layers, lowest first.
+    /// The draft's layers, lowest first.
     pub(super) fn layers(&self) -> &[Digest] {
         &self.layers
     }
@@ -115,7 +115,7 @@ impl Draft {
         self.layers.iter().copied().chain(self.blobs.iter().map(|blob| blob.digest))
     }
 
-    /// The archives of its layers.
+    /// The archives of the draft's layers.
     pub(super) fn blobs(&self) -> &[Descriptor] {
         &self.blobs
     }

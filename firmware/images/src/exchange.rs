@@ -20,13 +20,13 @@ mod serve;
 pub use board::BoardSource;
 pub use serve::ServeError;
 
-/// Bytes of a blob in one frame.
+/// Maximum blob bytes per frame.
 const CHUNK_BYTES: usize = 128 * 1024;
 /// Maximum frame size: a chunk and its header.
 const FRAME_BYTES: usize = CHUNK_BYTES + 64;
 /// The variant index of [`Reply::Chunk`].
 const CHUNK: u8 = 1;
-/// How long one frame may take.
+/// The timeout for one frame.
 const FRAME_TIME: Duration = Duration::from_secs(10);
 
 /// A client message. Variants are only ever appended.

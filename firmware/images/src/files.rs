@@ -87,12 +87,12 @@ pub enum FilesError {
     /// The archive cannot be read.
     #[error("cannot read the archive")]
     Archive(#[from] TarError),
-    /// One of the entries of the archive is not acceptable.
+    /// An archive entry was rejected.
     #[error("`{path}` {reason}")]
     Entry {
         /// The entry's name, possibly truncated.
         path: String,
-        /// What is wrong with it.
+        /// The cause.
         reason: String,
     },
     /// Writing the archive failed.
@@ -110,7 +110,7 @@ pub enum FilesError {
 }
 
 impl Files {
-    /// Begins the name of an update's checkpoint, which the archive of a volume leaves out.
+    /// The name prefix of an update's checkpoint, which the archive of a volume leaves out.
     pub const CHECKPOINT_PREFIX: &str = ".bramble-restore-checkpoint-";
 
     /// The files below an open directory.
@@ -183,7 +183,7 @@ impl Files {
         pack::pack(&found, self, archive)
     }
 
-    /// Writes all files as an archive, each named by its path from here. Blocks.
+    /// Archives all files with names relative to the root. Blocks.
     pub fn pack_all(&self, archive: impl Write) -> Result<(), FilesError> {
         let found = Found { name: Vec::new(), ..self.find("/")? };
         pack::pack(&found, self, archive)
@@ -267,9 +267,9 @@ impl Files {
 
 /// A resolved path.
 struct Found {
-    /// The directory that it is in, or itself.
+    /// The parent directory, or the directory itself.
     folder: OwnedFd,
-    /// Its name there, `.` for the directory itself.
+    /// The name within that directory, or `.` for the directory itself.
     own_name: Vec<u8>,
     /// The last path component.
     name: Vec<u8>,

@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl ImageStore {
-    /// Makes an image whose only layer is an archive of files, plain or compressed.
+    /// Creates an image whose only layer is an archive of files, plain or compressed.
     pub async fn import_files(
         &self,
         archive: impl AsyncRead + Send + Unpin + 'static,

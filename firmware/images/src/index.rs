@@ -14,7 +14,7 @@ use super::manifest::{self, PlatformOf};
 /// A complete image in the store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredImage {
-    /// The digest of its manifest, or of its index if it is for several platforms: its identity.
+    /// The image's identity: the digest of its manifest, or of its index if it is multi-platform.
     pub digest: Digest,
     /// The Docker image ID: the configuration digest of the selected manifest.
     pub id: Digest,
@@ -22,13 +22,13 @@ pub struct StoredImage {
     pub manifest: Digest,
     /// That manifest's platform.
     pub platform: Platform,
-    /// Its names, in full (`docker.io/library/whoami:latest`).
+    /// The fully qualified names (`docker.io/library/whoami:latest`).
     pub names: BTreeSet<String>,
     /// The stored blobs and their sizes.
     pub blobs: BTreeMap<Digest, u64>,
-    /// Its layers, lowest first: the digests of their uncompressed archives.
+    /// The image's layers, lowest first: the digests of their uncompressed archives.
     pub layers: Vec<Digest>,
-    /// When a user last named it on this node. Zero if it was only fetched automatically.
+    /// When a user last named the image on this node. Zero if it was only fetched automatically.
     pub named_at: Timestamp,
     /// The build time from its configuration (RFC 3339), or empty.
     pub created: String,
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn its_bytes_are_frozen() {
+    fn the_index_encoding_is_frozen() {
         let images = BTreeMap::from([(Digest::from_bytes([1; 32]), image(1))]);
         let repeated = |byte: &str| byte.repeat(32);
         let expected = [

@@ -1,27 +1,27 @@
-//! Limits on everything that an archive or a peer can make grow.
+//! Resource limits for input from archives and peers.
 
 /// A store's limits. Exceeding one causes an error that names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes of an archive, once decompressed.
+    /// Maximum decompressed size of an archive.
     pub archive_bytes: u64,
-    /// Entries of an archive.
+    /// Maximum entries per archive.
     pub archive_entries: u64,
-    /// Bytes of a manifest, index or configuration.
+    /// Maximum size of a manifest, index or configuration.
     pub document_bytes: u64,
-    /// Layers of an image.
+    /// Maximum layers per image.
     pub layers: usize,
-    /// Manifests of an index.
+    /// Maximum manifests per index.
     pub manifests: usize,
-    /// Bytes of all layers of an image, unpacked.
+    /// Maximum total size of an image's unpacked layers.
     pub unpacked_bytes: u64,
-    /// Entries of a layer.
+    /// Maximum entries per layer.
     pub layer_entries: u64,
-    /// Bytes of a path or of a link's target in a layer.
+    /// Maximum length of a path or link target in a layer.
     pub path_bytes: usize,
-    /// Directory depth in a layer.
+    /// Maximum directory depth in a layer.
     pub depth: usize,
-    /// Bytes of the extended attributes and other extras of one entry.
+    /// Maximum size of one entry's extended attributes and other extended headers.
     pub extras_bytes: u64,
     /// The maximum decompression ratio beyond [`Limits::free_expansion`].
     pub expansion: u64,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Limits, blobs::digest_of, limits::OverLimit};
 
-/// The media types that Bramble writes; it reads Docker's as well, by their shape.
+/// The media types that Bramble writes. Docker's formats are recognized by their structure.
 pub(super) mod media {
     pub(crate) const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
     pub(crate) const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
@@ -106,7 +106,7 @@ pub enum DocumentError {
     /// Invalid JSON or a missing field.
     #[error("invalid JSON for this media type")]
     Json(#[from] serde_json::Error),
-    /// It has neither a configuration nor manifests.
+    /// The document has neither a configuration nor manifests.
     #[error("expected a manifest or an index")]
     Shapeless,
     /// A limit was exceeded.

@@ -30,7 +30,7 @@ const UNREADABLE: [(&[u8], &str); 2] = [(b"\xfd7zXZ\0", "xz"), (b"BZh", "bzip2")
 /// An archive of files could not be unpacked.
 #[derive(Debug, thiserror::Error)]
 pub enum MaterialError {
-    /// It cannot be read.
+    /// The archive cannot be read.
     #[error("cannot read the archive")]
     Archive(#[source] TarError),
     /// The compression format is unsupported.

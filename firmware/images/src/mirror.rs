@@ -34,10 +34,10 @@ pub enum MirrorError {
     /// The manifest is invalid.
     #[error("the registry returned an invalid manifest")]
     Document(#[from] DocumentError),
-    /// It could not be read or written.
+    /// The manifest could not be read or written.
     #[error(transparent)]
     Blob(#[from] BlobError),
-    /// The list could not be written.
+    /// The index could not be written.
     #[error(transparent)]
     Index(#[from] IndexError),
 }
@@ -45,9 +45,9 @@ pub enum MirrorError {
 /// A blob streamed from an upstream registry.
 #[derive(Debug)]
 pub struct MirroredBlob {
-    /// Its size.
+    /// The blob's size.
     pub size: u64,
-    /// Its content.
+    /// The blob's content.
     pub pieces: mpsc::Receiver<io::Result<Bytes>>,
 }
 

@@ -40,16 +40,16 @@ pub(crate) struct Part {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Referrer {
-    /// Its media type.
+    /// The manifest's media type.
     pub media_type: String,
-    /// Its digest, as it was pushed.
+    /// The manifest's digest, as it was pushed.
     pub digest: String,
-    /// Its size, in bytes.
+    /// The manifest's size, in bytes.
     pub size: u64,
-    /// Its artifact type.
+    /// The manifest's artifact type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact_type: Option<String>,
-    /// Its annotations.
+    /// The manifest's annotations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub annotations: Option<BTreeMap<String, String>>,
 }

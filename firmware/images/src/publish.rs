@@ -18,15 +18,15 @@ use crate::{
     outline::Outline,
 };
 
-/// Bytes that are read and sent at a time.
+/// The upload chunk size.
 const PIECE_BYTES: usize = 64 * 1_024;
 
 /// The state of one blob in a push.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PushStep {
-    /// Checking whether the registry has it.
+    /// Checking whether the registry has the blob.
     Preparing,
-    /// The registry already has it.
+    /// The registry already has the blob.
     Known,
     /// Uploading.
     Sending {
@@ -47,7 +47,7 @@ pub type TellPush = Arc<dyn Fn(Digest, PushStep) + Send + Sync>;
 pub struct Published {
     /// The digest of the pushed manifest.
     pub digest: Digest,
-    /// Bytes of that manifest.
+    /// The manifest's size in bytes.
     pub size: u64,
     /// Whether only this node's platform of a multi-platform image was available and pushed.
     pub is_partial: bool,

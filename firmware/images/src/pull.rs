@@ -24,10 +24,10 @@ pub enum PullError {
     /// The registry could not resolve the name or is unreachable.
     #[error(transparent)]
     Refused(#[from] PullRefused),
-    /// It could not be fetched.
+    /// The image could not be fetched.
     #[error(transparent)]
     Fetch(#[from] FetchError),
-    /// It could not be tagged.
+    /// The image could not be tagged.
     #[error(transparent)]
     Name(#[from] ChangeImageError),
 }

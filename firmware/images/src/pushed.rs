@@ -18,7 +18,7 @@ pub(crate) struct Artifact {
     pub(crate) names: BTreeSet<String>,
     /// Its blobs and their sizes, including the manifest.
     pub(crate) blobs: BTreeMap<Digest, u64>,
-    /// When it was pushed last.
+    /// The time of the last push.
     pub(crate) named_at: Timestamp,
 }
 

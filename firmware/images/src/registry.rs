@@ -109,7 +109,8 @@ pub struct Credentials {
     /// A refresh token from the registry, which replaces the user name and password.
     #[serde(rename = "identitytoken")]
     pub identity_token: String,
-    /// The only registry that may receive them. If empty, that of the image that they came with.
+    /// The only registry that may receive the credentials. Empty means the registry of the image
+    /// that they were supplied with.
     #[serde(rename = "serveraddress", skip_serializing_if = "String::is_empty")]
     pub server_address: String,
 }
@@ -125,13 +126,13 @@ impl Credentials {
         self.username.is_empty() && self.identity_token.is_empty()
     }
 
-    /// Whether they may be sent to a registry, as [`ImageName::registry`] names it.
+    /// Whether the credentials may be sent to a registry, as [`ImageName::registry`] names it.
     pub fn is_for(&self, registry: &str) -> bool {
         self.server_address.is_empty()
             || ImageName::registry_of_login(&self.server_address) == registry
     }
 
-    /// Writes them for [`Self::read`].
+    /// Encodes the credentials for [`Self::read`].
     pub fn write(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()
     }
@@ -146,9 +147,9 @@ impl fmt::Debug for Credentials {
 /// The permissions that a session requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// Reading.
+    /// Read access.
     Pull,
-    /// Reading and writing.
+    /// Read and write access.
     Push,
 }
 

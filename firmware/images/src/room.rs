@@ -53,7 +53,8 @@ impl ImageStore {
     }
 
     /// Sets the images of stored stack revisions. They do not expire, but ten versions of an
-    /// application can fill a card, so copies that can be fetched again yield to a full disk.
+    /// application can fill an SD card, so copies that can be fetched again are evicted under disk
+    /// pressure.
     pub fn set_revisions(&self, images: BTreeSet<Digest>) {
         self.inner.state().revisions = images;
     }

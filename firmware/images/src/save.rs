@@ -154,7 +154,7 @@ impl ImageStore {
     }
 }
 
-/// Where a blob is in the archive.
+/// A blob's path in the archive.
 fn path(digest: Digest) -> String {
     format!("blobs/sha256/{}", digest.hex())
 }

@@ -65,24 +65,24 @@ impl std::fmt::Debug for OpenBlob<'_> {
 /// A source failed to provide a complete blob.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
-    /// It has no such blob.
+    /// The source has no such blob.
     #[error("does not have the blob")]
     Missing,
-    /// It rejected the request or sent an invalid response.
+    /// The source rejected the request or sent an invalid response.
     #[error("{reason}")]
     Refused {
         /// The cause.
         reason: String,
     },
-    /// It is temporarily unavailable.
+    /// The source is temporarily unavailable.
     #[error("{reason}")]
     Busy {
-        /// Its error message.
+        /// The source's error message.
         reason: String,
         /// The minimum delay before a retry.
         delay: Duration,
     },
-    /// It is unreachable, or the connection was interrupted.
+    /// The source is unreachable, or the connection was interrupted.
     #[error(transparent)]
     Connection(#[from] io::Error),
 }

@@ -50,7 +50,7 @@ impl SpaceWatch {
         Self { path: path.to_owned(), reserve_bytes, until_look: 0 }
     }
 
-    /// To be called before `count` bytes are written to the disk of `fd`.
+    /// Checks free space before `count` bytes are written to the disk of `fd`.
     pub(super) fn before_write(&mut self, fd: impl AsFd, count: usize) -> io::Result<()> {
         let count = count as u64;
         if self.until_look >= count {

@@ -1,6 +1,6 @@
-//! A tar archive, entry by entry, in bounded memory.
+//! A streaming tar reader with bounded memory.
 //!
-//! The headers are read by the `tar` crate; its iterator is not used, because it takes a name of
+//! The headers are read by the `tar` crate; its iterator is not used, because it reads a name of
 //! any length into memory, and names in hostile archives are as long as the archive.
 
 use std::io::{self, Read};
@@ -45,21 +45,21 @@ pub(super) struct Entry {
 /// An archive cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum TarError {
-    /// It is not a tar archive, or a damaged one.
+    /// The input is not a tar archive, or is corrupt.
     #[error("invalid or corrupt tar archive: {reason} at byte {position}")]
     Malformed {
-        /// What is wrong.
+        /// The cause.
         reason: &'static str,
-        /// Where the header in question begins.
+        /// The offset of the invalid header.
         position: u64,
     },
-    /// A complete archive was required, and this is why the input is not one.
+    /// A complete archive was required. Holds the reason that the input is incomplete.
     #[error("{0}")]
     Incomplete(&'static str),
-    /// It exceeds a limit.
+    /// The archive exceeds a limit.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
-    /// It could not be read or decompressed.
+    /// The archive could not be read or decompressed.
     #[error("failed to read the whole archive")]
     Read(#[source] io::Error),
 }
@@ -220,7 +220,7 @@ impl<R: Read> TarReader<R> {
         Ok(Some(header))
     }
 
-    /// The entry of `header`, and its data next.
+    /// Builds the entry for `header` and prepares to read its data.
     fn entry(&mut self, header: &Header, size: u64, extras: Extras) -> Result<Entry, TarError> {
         self.has_members = true;
         let path = extras.path.unwrap_or_else(|| header.path_bytes().into_owned());
@@ -297,7 +297,7 @@ impl<R: Read> TarReader<R> {
         Ok(name)
     }
 
-    /// Reads pax records: `<length> <key>=<value>\n`, the length that of the whole record.
+    /// Reads pax records: `<length> <key>=<value>\n`, where the length covers the whole record.
     fn parse_records(&self, mut rest: &[u8], extras: &mut Extras) -> Result<(), TarError> {
         let bad = || self.malformed("bad pax record");
         while !rest.is_empty() {
@@ -347,13 +347,13 @@ impl<R: Read> Read for TarReader<R> {
     }
 }
 
-/// A number in a header; a field that was left empty is a zero.
+/// Returns a numeric header field. An empty field is zero.
 fn number<N: Default>(field: &[u8], value: io::Result<N>) -> Option<N> {
     let is_blank = |byte: &u8| matches!(byte, 0 | b' ');
     value.ok().or_else(|| field.iter().all(is_blank).then(N::default))
 }
 
-/// The sum of a header's bytes, its checksum field taken as spaces.
+/// The sum of a header's bytes, with its checksum field counted as spaces.
 fn checksum(block: &[u8]) -> u32 {
     let is_checksum = |index: usize| (148..156).contains(&index);
     block
@@ -367,7 +367,7 @@ fn parse_number<N: std::str::FromStr>(digits: &[u8]) -> Option<N> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
-/// Seconds, with a sign and a fraction if need be.
+/// Parses seconds with an optional sign and fraction.
 fn parse_time(text: &[u8]) -> Option<(i64, u32)> {
     let text = std::str::from_utf8(text).ok()?;
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));

@@ -1,4 +1,4 @@
-//! A tar archive written entry by entry, in bounded memory.
+//! A streaming tar writer with bounded memory.
 //!
 //! Names are written as they are: those of a container's root begin with a slash, as Docker's do, which
 //! the `tar` crate's own builder refuses.
@@ -32,7 +32,7 @@ pub(super) fn header(mut header: Header, kind: EntryType, stat: &Stat) -> Header
     header
 }
 
-/// Writes entries.
+/// A streaming tar writer.
 pub(super) struct TarWriter<W> {
     archive: W,
 }
@@ -107,7 +107,7 @@ impl<W: Write> TarWriter<W> {
         }
     }
 
-    /// Writes the archive's end.
+    /// Writes the end-of-archive marker.
     pub(super) fn finish(mut self) -> io::Result<()> {
         self.archive.write_all(&[0; 2 * BLOCK_BYTES])?;
         self.archive.flush()

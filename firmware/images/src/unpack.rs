@@ -42,7 +42,7 @@ const INODE_BYTES: usize = 4_096;
 /// A layer could not be unpacked.
 #[derive(Debug, thiserror::Error)]
 pub enum UnpackError {
-    /// Its archive cannot be read.
+    /// The layer's archive cannot be read.
     #[error("cannot read layer {layer}")]
     Archive {
         /// The layer digest.
@@ -61,7 +61,7 @@ pub enum UnpackError {
         /// The cause.
         reason: String,
     },
-    /// It is too large.
+    /// The layer is too large.
     #[error("layer {layer}")]
     OverLimit {
         /// The layer digest.
@@ -100,7 +100,7 @@ pub enum UnpackError {
     },
 }
 
-/// Unpacks layers, within bounds.
+/// Unpacks layers and enforces the limits.
 pub(super) struct Unpacker<'a> {
     tree: Option<Tree>,
     limits: &'a Limits,

@@ -31,7 +31,7 @@ pub enum UploadError {
         /// The actual digest.
         found: ContentDigest,
     },
-    /// It could not be written.
+    /// The blob could not be written.
     #[error(transparent)]
     Blob(#[from] BlobError),
 }

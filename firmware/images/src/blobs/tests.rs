@@ -31,7 +31,7 @@ fn blobs_are_addressed_by_content() {
 }
 
 #[test]
-fn a_blob_that_was_tampered_with_is_noticed() {
+fn a_modified_blob_is_detected() {
     let (_folder, store) = store(Limits::default());
     let digest = store.write(b"abc").unwrap();
     fs::write(store.path(digest), b"abd").unwrap();

@@ -32,7 +32,7 @@ fn builds_are_reproducible() {
 }
 
 #[test]
-fn the_archive_is_one_that_the_tar_crate_reads() {
+fn the_tar_crate_can_read_the_archive() {
     let (digest, bytes) = archive(&builder());
     let mut archive = tar::Archive::new(bytes.as_slice());
     let names: Vec<String> = archive
@@ -46,7 +46,7 @@ fn the_archive_is_one_that_the_tar_crate_reads() {
 }
 
 #[test]
-fn a_file_that_is_missing_is_an_error() {
+fn a_missing_file_is_an_error() {
     let builder =
         ImageBuilder::new().file("/a", FileContent::Copy("/does/not/exist".into()), 0o755);
     let result = builder.write_archive(&"a".parse().unwrap(), Vec::new());

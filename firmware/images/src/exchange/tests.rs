@@ -37,7 +37,7 @@ async fn oversized_late_and_truncated_frames_are_rejected() {
     here.write_all(&length.to_be_bytes()).await.unwrap();
     let error = receive(&mut there, &mut buffer, patience).await.unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
-    assert!(buffer.capacity() < FRAME_BYTES, "nothing was made room for");
+    assert!(buffer.capacity() < FRAME_BYTES, "no buffer was allocated");
     let error = receive(&mut there, &mut buffer, patience).await.unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
     here.write_all(&[0, 0, 0, 9, 1]).await.unwrap();

@@ -22,7 +22,7 @@ use crate::{
 /// An entry of an archive.
 #[derive(Debug, Clone)]
 pub struct Member {
-    /// Its relative path; empty for the root.
+    /// The member's relative path; empty for the root.
     pub path: PathBuf,
     /// For a hard link, the earlier member that has the data.
     pub original: Option<PathBuf>,
@@ -56,7 +56,7 @@ impl Member {
         Ok(archive.expect_end()?)
     }
 
-    /// Its type.
+    /// The member's type.
     pub const fn kind(&self) -> FileType {
         match self.entry.kind {
             EntryKind::File | EntryKind::HardLink => FileType::RegularFile,
@@ -68,17 +68,17 @@ impl Member {
         }
     }
 
-    /// The size of its data; 0 for a hard link.
+    /// The size of the member's data; 0 for a hard link.
     pub const fn size(&self) -> u64 {
         self.entry.size
     }
 
-    /// Its UID, GID and permission bits.
+    /// The member's UID, GID and permission bits.
     pub const fn access(&self) -> (u64, u64, u32) {
         (self.entry.owner, self.entry.group, self.entry.mode & 0o7777)
     }
 
-    /// Its modification time, in Unix seconds.
+    /// The member's modification time, in Unix seconds.
     pub const fn modified(&self) -> i64 {
         self.entry.seconds
     }

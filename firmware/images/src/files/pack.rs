@@ -24,7 +24,7 @@ use crate::{
     unpack::readable,
 };
 
-/// How many files may wait for their other names at once. Further ones are written once per name.
+/// The maximum number of hard-linked files tracked at once. Further ones are written once per name.
 const LINKED_FILES: usize = 65_536;
 /// The only attribute in Docker's archives.
 const CAPABILITY: &[u8] = b"security.capability";
@@ -32,7 +32,7 @@ const CAPABILITY: &[u8] = b"security.capability";
 pub(super) struct Packer<'a, W> {
     archive: TarWriter<W>,
     files: &'a Files,
-    /// By device and inode, the written files that have further names.
+    /// The archived files that have further hard links, keyed by device and inode.
     pub(super) linked: BTreeMap<(u64, u64), Linked>,
 }
 

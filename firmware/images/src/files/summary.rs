@@ -1,4 +1,4 @@
-//! Describes a tree without reading its files, to compare it with a copy or with its earlier self.
+//! Describes a tree without reading its files, to compare it with a copy or an earlier state.
 
 use std::collections::BTreeSet;
 
@@ -19,11 +19,11 @@ pub struct TreeSummary {
     pub bytes: u64,
     /// The disk space in use.
     pub allocated: u64,
-    /// Whether it has anything but directories and regular files with UTF-8 names.
+    /// Whether the tree has anything but directories and regular files with UTF-8 names.
     pub has_special_files: bool,
     /// A checksum of all names, types, sizes, owners, modes and link targets, in any order.
     pub listing: u128,
-    /// A checksum that also changes whenever a file is written. A copy has another.
+    /// A checksum that also changes whenever a file is written. It differs for a copy.
     pub version: u128,
 }
 

@@ -118,7 +118,7 @@ fn stat_resolves_link_targets_inside_the_root() {
     assert_eq!((link.name.as_str(), link.link_target.as_str()), ("link", "/data/deep"));
     assert_eq!(link.mode & 0o170_000, 0o120_000);
     assert_eq!(files.look("/link/").unwrap().mode & 0o170_000, 0o040_000);
-    assert_eq!(files.look("/out").unwrap().link_target, "../../secret", "nothing is there");
+    assert_eq!(files.look("/out").unwrap().link_target, "../../secret", "the path does not exist");
     assert_eq!(files.look("/link/file").unwrap().size, 6);
     assert!(matches!(files.look("/secret"), Err(FilesError::Missing { .. })));
     assert!(files.look("/../secret").is_err());
@@ -126,7 +126,7 @@ fn stat_resolves_link_targets_inside_the_root() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn no_archive_reaches_out_of_its_root() {
+fn no_archive_escapes_its_root() {
     let scene = Scene::new();
     let outside = scene.folder.path().join("secret");
     let absolute = outside.to_str().unwrap().to_owned();
@@ -139,7 +139,7 @@ fn no_archive_reaches_out_of_its_root() {
     let folder = scene.folder.path().to_str().unwrap();
     let entries =
         [(EntryType::Symlink, "up", folder), (EntryType::Regular, "up/secret", "overwritten")];
-    // The link leads to a directory that the container does not have.
+    // The link points to a directory that the container does not have.
     let _ = scene.unpack("/data", &archive(&entries));
     let linked = archive(&[(EntryType::Link, "twin", &absolute)]);
     assert!(scene.unpack("/data", &linked).is_err());
@@ -216,7 +216,7 @@ fn the_archive_root_can_be_renamed() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_whole_directory_comes_back_with_its_own_owner_and_permissions() {
+fn a_whole_directory_is_restored_with_its_owner_and_permissions() {
     let scene = Scene::new();
     let data = scene.root().join("data");
     fs::set_permissions(&data, fs::Permissions::from_mode(0o700)).unwrap();

@@ -46,7 +46,7 @@ struct Unpacker<'a> {
     has_acls: bool,
     warnings: Vec<String>,
     warning_count: usize,
-    /// The directories' times, set when nothing is written into them any more.
+    /// Directory mtimes, applied after their entries are written.
     folder_times: Vec<(Location, i64, u32)>,
     folder_bytes: usize,
     chunk: Vec<u8>,

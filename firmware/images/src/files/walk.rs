@@ -1,4 +1,4 @@
-//! A depth-first walk that follows no link and tolerates concurrent changes.
+//! A depth-first walk that never follows symlinks and tolerates concurrent changes.
 
 use std::{
     cell::Cell,

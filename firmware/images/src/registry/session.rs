@@ -35,9 +35,9 @@ const SILENCE: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub struct Session {
     registries: Registries,
-    /// As in image names, such as `docker.io`.
+    /// The registry as it appears in image names, such as `docker.io`.
     registry: String,
-    /// Such as `library/nginx`. Empty for a login session.
+    /// The repository, such as `library/nginx`. Empty for a login session.
     repository: String,
     /// The endpoint, or `None` if the host is invalid.
     origin: Option<Origin>,
@@ -130,12 +130,12 @@ impl Answer {
         Self { registry, response }
     }
 
-    /// Its status.
+    /// The HTTP status.
     pub fn status(&self) -> StatusCode {
         self.response.status()
     }
 
-    /// One of its headers, if it is text.
+    /// A header's value, if it is text.
     pub fn header(&self, name: impl header::AsHeaderName) -> Option<&str> {
         self.response.headers().get(name)?.to_str().ok()
     }

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_are_read_by_both_names() {
+    fn both_token_field_names_are_accepted() {
         assert_eq!(read(br#"{"token":"abc"}"#).unwrap(), "Bearer abc");
         assert_eq!(read(br#"{"access_token":"abc","expires_in":300}"#).unwrap(), "Bearer abc");
         for bad in ["", "{}", r#"{"token":""}"#, r#"{"token":"a\nb"}"#] {

@@ -21,7 +21,7 @@ use crate::{
 /// The result of a manifest push.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PushedManifest {
-    /// Its digest, as it was pushed.
+    /// The manifest's digest, as it was pushed.
     pub digest: ContentDigest,
     /// The digest of the manifest that it refers to.
     pub subject: Option<String>,
@@ -55,10 +55,10 @@ pub enum PushManifestError {
     /// A limit was exceeded.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
-    /// It could not be read or written.
+    /// The manifest could not be read or written.
     #[error(transparent)]
     Blob(#[from] BlobError),
-    /// The list could not be written.
+    /// The index could not be written.
     #[error(transparent)]
     Index(#[from] IndexError),
 }

@@ -26,11 +26,11 @@ use crate::{
 /// A stored manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundManifest {
-    /// Its digest, as it was pushed.
+    /// The manifest's digest, as it was pushed.
     pub digest: ContentDigest,
-    /// Its media type.
+    /// The manifest's media type.
     pub media_type: String,
-    /// Its bytes.
+    /// The manifest's bytes.
     pub bytes: Vec<u8>,
     /// When a user last named it on this node. Zero if it was only fetched automatically.
     pub named_at: Timestamp,
@@ -47,7 +47,7 @@ pub enum UnlistError {
         /// The manifest that references it.
         whole: Digest,
     },
-    /// The list could not be written.
+    /// The index could not be written.
     #[error(transparent)]
     Index(#[from] IndexError),
 }

@@ -92,11 +92,11 @@ fn pax_records_override_the_header() {
     assert_eq!((entry.seconds, entry.nanoseconds), (-2, 500_000_000));
     assert_eq!(entry.attributes, [(b"user.a".to_vec(), b"b=c".to_vec())]);
     assert_eq!(entries[1].0.path, b"next");
-    assert!(entries[1].0.attributes.is_empty(), "records are for one entry");
+    assert!(entries[1].0.attributes.is_empty(), "records apply to one entry only");
 }
 
 #[test]
-fn old_directories_and_continuous_files_are_known_and_links_have_no_data() {
+fn legacy_entry_types_are_recognized_and_links_have_no_data() {
     let mut bytes = entry_bytes(b'\0', "folder/", b"");
     bytes.extend(entry_bytes(b'7', "file", b"x"));
     bytes.extend(header(b'1', "hard", "file", 10_000).as_bytes());
@@ -135,11 +135,11 @@ fn damaged_archives_are_refused_with_a_reason() {
 #[test]
 fn oversized_names_and_attributes_are_rejected_before_reading() {
     let limits = Limits { extras_bytes: 2_000, path_bytes: 100, ..Limits::default() };
-    // A name of eight gibibytes is announced; not one byte of it follows.
+    // The header declares an 8 GiB name, but no data follows.
     let announced = header(b'L', "././@LongLink", "", 8 << 30).as_bytes().to_vec();
     let error = reader(announced, &limits).next_entry().unwrap_err();
     assert!(error.to_string().contains("limit of 2000"), "{error}");
-    // Many small ones for one entry count together.
+    // The limit applies to the sum of an entry's extended headers.
     let many = entry_bytes(b'x', "pax", &record("a", &"b".repeat(900))).repeat(3);
     assert!(matches!(reader(many, &limits).next_entry(), Err(TarError::OverLimit(_))));
     let long = [
@@ -158,7 +158,7 @@ proptest! {
     }
 
     #[test]
-    fn no_mutation_makes_it_panic_or_read_more_than_there_is(
+    fn mutated_archives_cause_no_panic_or_overread(
         changes in vec((0..6_000_usize, any::<u8>()), 1..20),
     ) {
         let mut bytes = entry_bytes(b'x', "pax", &record("path", "a/b"));

@@ -141,7 +141,7 @@ impl Tree {
     }
 
     /// Gives a written file its size and attributes.
-    #[expect(clippy::unused_self, reason = "what is done to the tree is done through it")]
+    #[expect(clippy::unused_self, reason = "all operations on the tree are its methods")]
     pub(crate) fn finish_file(&self, file: &File, entry: &Entry) -> Result<(), Present> {
         file.set_len(entry.size)?;
         set_attributes(file, entry)?;
@@ -323,7 +323,7 @@ impl Tree {
         Ok(folder)
     }
 
-    /// The directory at `location`. Links on the way are followed inside the layer.
+    /// The directory at `location`. Symlinks in the path are followed inside the layer.
     fn existing(&self, location: &Location) -> Result<Rc<OwnedFd>, Present> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let path = location.as_bytes();

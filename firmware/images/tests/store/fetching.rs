@@ -67,7 +67,7 @@ async fn a_fetch_reports_progress_and_names_the_image() {
     let fetched = to.store.fetch(image.digest, names(), sources, progress).await.unwrap();
     assert_eq!(fetched.blobs, image.blobs);
     assert_eq!(fetched.names, image.names);
-    assert_eq!(fetched.named_at.as_millis(), 0, "nobody named it here");
+    assert_eq!(fetched.named_at.as_millis(), 0, "no user named the image on this node");
     let large = to.layer(image.layers[0]).join("large");
     assert_eq!(fs::read(large).unwrap(), noise(600_000));
     let told = told.lock().unwrap().clone();
@@ -93,7 +93,7 @@ async fn a_transfer_resumes_after_an_interruption_at_any_point() {
         assert_eq!(streams, 1);
         whole
     };
-    // Frame boundaries: after each length, begin, chunk and end, as they come for every blob.
+    // Frame boundaries: after each length, begin, chunk and end, of every blob.
     let mut boundaries = BTreeSet::from([0, 1, 3]);
     let mut at = 0;
     let mut sizes = vec![image.blobs[&image.manifest], image.blobs[&image.id]];
@@ -188,7 +188,7 @@ async fn misbehaving_peers_are_skipped() {
         let alone = to.store.fetch(image.digest, names(), bad(), |_| {}).await;
         let error = chain(&alone.unwrap_err());
         assert!(error.contains(reason) && error.contains("gone: no route"), "{error}");
-        assert!(to.store.list().is_empty(), "a lie was believed");
+        assert!(to.store.list().is_empty(), "invalid data was accepted");
         assert!(to.fingerprint().len() <= before.len() + 1, "at most a partial download stays");
         let mut sources = bad();
         let honest = from.store.clone();

@@ -1,4 +1,4 @@
-//! A disk that is full, or about to be.
+//! Tests with a full or nearly full disk.
 
 use std::{
     collections::BTreeSet,
@@ -22,10 +22,10 @@ struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
     fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let options = c"size=8m,nr_inodes=400,mode=700";
         mount("tmpfs", folder.path(), "tmpfs", MountFlags::empty(), options)
-            .expect("root may mount; run this test as root");
+            .expect("mounting requires root");
         Self(folder)
     }
 
@@ -80,10 +80,10 @@ fn a_full_disk_is_reported_and_cleaned_up() {
         ] {
             let error = store.load_from(&archive[..], None, |_| {}).unwrap_err();
             assert!(chain(&error).contains("disk is full"), "{}", chain(&error));
-            assert_eq!((disk.entries(), disk.free()), (0, before), "all of it went again");
+            assert_eq!((disk.entries(), disk.free()), (0, before), "all space was freed");
         }
         let images = store.load_from(&oci(&small, None)[..], None, |_| {}).unwrap();
-        assert_eq!(images.len(), 1, "what fits is loaded afterwards");
+        assert_eq!(images.len(), 1, "a smaller image still loads");
         assert!(disk.free() >= reserve_bytes);
     }
 }

@@ -92,7 +92,7 @@ fn writing_through_a_link_stays_inside_or_fails() {
             .end()
     });
     assert_eq!(fs::read(folder.join("top")).unwrap(), b"x");
-    // A file in the place of a link replaces the link, not what it points to.
+    // A file replaces a symlink at its path, not the symlink's target.
     let (_scene, folder) = harmless(|outside| {
         let secret = format!("{outside}/secret");
         Tar::new().symlink("link", &secret).file("link", b"mine").end()
@@ -201,7 +201,7 @@ fn digest_mismatches_are_rejected() {
         let archive = tar.file("index.json", index.to_string().as_bytes()).end();
         refused_archive(&scene, &archive, "does not match its digest");
     }
-    // A layer that is not the one that the configuration names.
+    // The layer does not match the configuration's diff ID.
     let other = image(&[Tar::new().file("a", b"y").end()], gzip);
     let config = parts.blobs[&parts.config].clone();
     let layer = &other.blobs[&other.layers[0]];
@@ -220,7 +220,7 @@ fn a_ten_gibibyte_bomb_fails_quickly_and_uses_no_space() {
     const SIZE: u64 = 10 << 30;
     let scene = Scene::new();
     let before = scene.fingerprint();
-    // Compressed once, and twice: ten megabytes, and some kilobytes.
+    // The bomb is ten megabytes when compressed once, and a few kilobytes when compressed twice.
     let tar = Tar::new().lying_file("zeros", SIZE, b"");
     let mut layer = flate2::read::GzEncoder::new(
         io::Cursor::new(tar.0).chain(io::repeat(0).take(SIZE + 1024)),
@@ -249,7 +249,7 @@ fn a_ten_gibibyte_bomb_fails_quickly_and_uses_no_space() {
         let text = chain(&error);
         assert!(text.contains("limit") || text.contains("bomb"), "{text}");
         assert!(took < Duration::from_secs(60), "{took:?}");
-        assert!(scene.fingerprint() == before, "something stayed");
+        assert!(scene.fingerprint() == before, "files were left behind");
     }
 }
 
@@ -375,7 +375,7 @@ fn invalid_outer_archive_entries_are_rejected() {
         root = json!({"digest": format!("sha256:{}", hex_of(&index)), "size": index.len()});
         blobs.insert(hex_of(&index), index);
     }
-    let images = scene.load(&oci_of(&blobs, &[root]).end()).expect("strange, but an image");
+    let images = scene.load(&oci_of(&blobs, &[root]).end()).expect("the unusual image loads");
     assert_eq!(images[0].blobs.len(), parts.blobs.len() + 3);
 }
 

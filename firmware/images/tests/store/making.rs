@@ -146,7 +146,7 @@ async fn a_steps_changes_become_a_cached_layer() {
     assert_eq!(bench.cached(built.digest).await, None);
     drop(bench);
     scene.remove("built").await;
-    assert!(!scene.layer(built.layers[1]).exists(), "with its image go its steps");
+    assert!(!scene.layer(built.layers[1]).exists(), "cached steps are removed with their image");
     assert_eq!(scene.store.workbench().cached(key).await, None);
 }
 

@@ -31,7 +31,7 @@ async fn an_image_is_pulled_once_and_named() {
     assert!(pulled.is_news);
     assert_eq!(pulled.image.blobs, image.blobs);
     assert!(pulled.image.names.contains(&registry.name().full()));
-    assert!(pulled.image.named_at.as_millis() > 0, "a person named it");
+    assert!(pulled.image.named_at.as_millis() > 0, "a user named the image");
     registry.asked.lock().unwrap().clear();
     let pulled = pull(&to.store, &registry, None).await.unwrap();
     assert!(!pulled.is_news);
@@ -109,7 +109,7 @@ async fn a_misbehaving_registry_adds_no_image() {
         let registry = Registry::start(&from.images(), &image, &[fault], &[]).await;
         let error = chain(&pull(&to.store, &registry, None).await.unwrap_err());
         assert!(error.contains(reason), "{fault:?}: {error}");
-        assert!(to.store.list().is_empty(), "{fault:?}: a lie was believed");
+        assert!(to.store.list().is_empty(), "{fault:?}: invalid data was accepted");
     }
 }
 

@@ -31,21 +31,22 @@ pub(crate) const USER: &str = "Basic bWU6c2VjcmV0";
 /// An injected fault or quirk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// It requires a token, and issues one to `me` with the password `secret`.
+    /// The registry requires a token, and issues one to `me` with the password `secret`.
     Locked,
-    /// It sends blobs that never end.
+    /// The registry sends blobs that never end.
     Endless,
-    /// It sends the wrong blob content.
+    /// The registry sends the wrong blob content.
     Swapped,
-    /// It ignores ranges.
+    /// The registry ignores ranges.
     Rangeless,
-    /// It redirects blob requests to another local port, which must not receive a token.
+    /// The registry redirects blob requests to another local port, which must not receive a token.
     Elsewhere(u16),
-    /// It reports that the rate limit is reached.
+    /// The registry reports that the rate limit is reached.
     Limited,
-    /// It omits `Content-Length` from blobs.
+    /// The registry omits `Content-Length` from blobs.
     Chunked,
-    /// It requires a token, and issues one to anonymous clients only. `HEAD` reports digests.
+    /// The registry requires a token, and issues one to anonymous clients only. `HEAD` reports
+    /// digests.
     Public,
     /// The first `count` requests whose path contains `path` fail.
     Busy { path: &'static str, count: usize, status: u16, retry_after: &'static str },

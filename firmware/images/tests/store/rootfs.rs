@@ -81,7 +81,7 @@ async fn whiteouts_hide_only_their_targets() {
 }
 
 #[tokio::test]
-async fn the_same_layer_may_come_twice() {
+async fn a_layer_can_appear_twice() {
     let scene = Scene::new();
     let made = Tar::new().file("a/b", b"1").end();
     let gone = Tar::new().file(".wh.a", b"").file("c", b"2").end();
@@ -158,13 +158,13 @@ async fn containers_share_layers_and_nothing_else() {
     fs::remove_file(two.join("file")).unwrap();
     assert_eq!(fs::read(one.join("file")).unwrap(), b"one");
     assert_eq!(fs::read(scene.layer(image.layers[0]).join("file")).unwrap(), b"image");
-    // Mounting again changes nothing; another process finds it as it is.
+    // Mounting is idempotent, and the mount survives a reopen of the store.
     assert_eq!(scene.store.mount("one", image.digest).await.unwrap(), one);
     scene.reopen();
     assert_eq!(scene.store.containers(), ["one", "two"]);
     assert_eq!(scene.store.mount("one", image.digest).await.unwrap(), one);
     assert_eq!(fs::read(one.join("file")).unwrap(), b"one");
-    // A removed image leaves its layers to the containers that use it.
+    // A removed image's layers remain while containers use them.
     assert_eq!(scene.store.users(image.digest), ["one", "two"]);
     scene.remove("app").await;
     assert!(scene.store.list().is_empty());
@@ -217,8 +217,7 @@ fn both_mount_apis_give_the_same_result() {
             for path in [&upper, &work, &target] {
                 fs::create_dir(path).unwrap();
             }
-            mount(&layers, &upper, &work, &target, false)
-                .expect("root may mount; run this test as root");
+            mount(&layers, &upper, &work, &target, false).expect("mounting requires root");
             assert_eq!(fs::read(target.join("top")).unwrap(), b"0", "the first is the topmost");
             fs::write(target.join("top"), "written").unwrap();
             assert_eq!(fs::read(upper.join("top")).unwrap(), b"written");
@@ -232,7 +231,7 @@ fn both_mount_apis_give_the_same_result() {
 }
 
 #[tokio::test]
-async fn a_layer_that_is_gone_is_unpacked_again() {
+async fn a_missing_layer_is_unpacked_again() {
     let scene = Scene::new();
     let layers = [Tar::new().file("a", b"1").end(), Tar::new().file("b", b"2").end()];
     let image = scene.load(&oci(&image(&layers, gzip), None)).unwrap().remove(0);

@@ -29,11 +29,11 @@ impl Scene {
             rustix::process::geteuid().is_root(),
             "owners, devices and mounts need root: run these tests as root"
         );
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let outside = folder.path().join("outside");
-        fs::create_dir_all(outside.join("folder")).expect("a neighbourhood");
-        fs::write(outside.join("secret"), "secret").expect("a neighbour");
-        fs::write(outside.join("folder/file"), "file").expect("a neighbour");
+        fs::create_dir_all(outside.join("folder")).expect("the outside directory is created");
+        fs::write(outside.join("secret"), "secret").expect("the outside file is written");
+        fs::write(outside.join("folder/file"), "file").expect("the outside file is written");
         let store = open(&folder.path().join("images"), limits);
         Self { folder, store }
     }
@@ -95,7 +95,7 @@ pub(crate) fn fingerprint(folder: &Path) -> Fingerprint {
     let mut found = Fingerprint::new();
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).expect("a folder") {
+        for entry in fs::read_dir(&folder).expect("a directory") {
             let path = entry.expect("an entry").path();
             let metadata = fs::symlink_metadata(&path).expect("an entry");
             let content = if metadata.is_file() {

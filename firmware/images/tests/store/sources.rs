@@ -38,14 +38,14 @@ fn start_registry<'a>(
 async fn check(make: &MakeSource) {
     let (scene, image) = holder();
     let mut source = make(&scene, &image, &[]).await;
-    it_gives_every_blob_from_any_offset(&mut *source, &scene, &image).await;
-    it_says_what_it_does_not_have_and_goes_on(&mut *source, &scene, &image).await;
-    it_goes_on_after_a_blob_that_was_not_read_to_its_end(&mut *source, &scene, &image).await;
+    serves_every_blob_from_any_offset(&mut *source, &scene, &image).await;
+    reports_a_missing_blob_and_stays_usable(&mut *source, &scene, &image).await;
+    stays_usable_after_a_partial_read(&mut *source, &scene, &image).await;
     let source = make(&scene, &image, &[300_000]).await;
-    a_cut_is_an_error_and_the_rest_can_be_had(source, &scene, &image).await;
+    reports_an_interruption_and_resumes(source, &scene, &image).await;
 }
 
-async fn it_gives_every_blob_from_any_offset(
+async fn serves_every_blob_from_any_offset(
     source: &mut dyn BlobSource,
     scene: &Scene,
     image: &StoredImage,
@@ -62,7 +62,7 @@ async fn it_gives_every_blob_from_any_offset(
     }
 }
 
-async fn it_says_what_it_does_not_have_and_goes_on(
+async fn reports_a_missing_blob_and_stays_usable(
     source: &mut dyn BlobSource,
     scene: &Scene,
     image: &StoredImage,
@@ -78,7 +78,7 @@ async fn it_says_what_it_does_not_have_and_goes_on(
     assert_eq!(came, bytes_of(scene, image.id));
 }
 
-async fn it_goes_on_after_a_blob_that_was_not_read_to_its_end(
+async fn stays_usable_after_a_partial_read(
     source: &mut dyn BlobSource,
     scene: &Scene,
     image: &StoredImage,
@@ -91,7 +91,7 @@ async fn it_goes_on_after_a_blob_that_was_not_read_to_its_end(
     assert_eq!(came, bytes_of(scene, image.id));
 }
 
-async fn a_cut_is_an_error_and_the_rest_can_be_had(
+async fn reports_an_interruption_and_resumes(
     mut source: Box<dyn BlobSource>,
     scene: &Scene,
     image: &StoredImage,
@@ -99,7 +99,7 @@ async fn a_cut_is_an_error_and_the_rest_can_be_had(
     let blob = largest(image);
     let (mut came, result) = read(&mut *source, Wanted::Blob(blob), 0).await;
     result.unwrap_err();
-    assert!(!came.is_empty(), "the cut comes later");
+    assert!(!came.is_empty(), "the interruption comes later");
     let (rest, result) = read(&mut *source, Wanted::Blob(blob), came.len()).await;
     result.unwrap();
     came.extend(rest);
