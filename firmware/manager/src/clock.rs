@@ -32,7 +32,7 @@ impl ClusterClock {
         Self { wall, reported, started: Arc::default() }
     }
 
-    /// The time on a node that does not lead.
+    /// The time on a node that is not the leader.
     pub(crate) fn estimate(&self) -> Timestamp {
         let reported = (self.reported)();
         if reported == Timestamp::default() { (self.wall)() } else { reported }
@@ -109,6 +109,6 @@ mod tests {
         let ahead = now + Duration::from_secs(3_600);
         assert_eq!(clock.now(1, ahead), ahead);
         std::thread::sleep(Duration::from_millis(5));
-        assert!(clock.now(1, ahead) > ahead, "it would stand still for an hour");
+        assert!(clock.now(1, ahead) > ahead, "the clock must not stall for an hour");
     }
 }

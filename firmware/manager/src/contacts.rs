@@ -80,8 +80,8 @@ impl Contacts {
         self.changed();
     }
 
-    /// Moves all times forward, so that a step of the clock does not count as silence. Call it
-    /// before the step.
+    /// Moves all times forward, so that a step of the clock does not count as missed heartbeats.
+    /// Call it before the step.
     pub(crate) fn shift(&self, now: Timestamp, length: Duration) {
         let mut book = self.book();
         book.stepped_to = now + length;

@@ -130,7 +130,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_replay_is_not_mistaken_for_an_interrupted_bootstrap() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let (consensus, peering) = board(folder.path()).await;
         let Founding { cluster, node } = peering.draft_founding().expect("a draft");
         let id = cluster.id;
@@ -145,7 +145,7 @@ mod tests {
         if let Err(error) = reconcile_within(Duration::ZERO, &consensus, &peering).await {
             assert!(!error.is_damage(), "{error}");
         }
-        reconcile(&consensus, &peering).await.expect("now it knows");
+        reconcile(&consensus, &peering).await.expect("reconciliation succeeds");
         assert_eq!(peering.membership().borrow().member().map(|it| it.cluster), Some(id));
     }
 

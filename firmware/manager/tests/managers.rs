@@ -1,6 +1,6 @@
 //! Tests of bootstrap, joining, promotion and failover over real connections.
 
-#![expect(clippy::tests_outside_test_module, reason = "this whole program is tests")]
+#![expect(clippy::tests_outside_test_module, reason = "this crate contains only tests")]
 
 use std::{
     collections::BTreeSet,
@@ -52,7 +52,7 @@ impl Board {
             description: NodeDescription { hostname: "board".to_owned(), ..Default::default() },
             built_at: BUILT_AT,
         };
-        std::fs::create_dir_all(&config.directory).expect("a folder");
+        std::fs::create_dir_all(&config.directory).expect("a directory");
         let peering = Peering::start_with_raft_runtime(config, raft).await.expect("peering starts");
         let config = folder.join("consensus");
         let manager = Manager::start(config, peering.clone()).await.expect("the manager starts");
@@ -98,7 +98,7 @@ async fn announce(manager: Manager, peering: Peering) {
 /// Maintains a session with the current leader.
 async fn be_there(manager: Manager, peering: Peering) {
     loop {
-        let stream = manager.session().expect("a session of its own");
+        let stream = manager.session().expect("a local session");
         let mut directions = session(stream, &peering).await;
         for _ in 0..3 {
             let Some(peer) = directions.pop() else { break };
@@ -191,9 +191,9 @@ async fn cluster(folder: &Path, raft: &Handle) -> Vec<Board> {
     boards[0].manager.found(draft).await.expect("founded");
     boards[0].peering.adopt(&cluster).expect("a member");
     let founder = boards[0].peer();
-    until("the founder lets others in", || leadership(&boards[0]).is_leader_here).await;
+    until("the first node admits others", || leadership(&boards[0]).is_leader_here).await;
     for board in &boards[1..] {
-        board.peering.join(&founder).await.expect("let in");
+        board.peering.join(&founder).await.expect("the node joins");
         board.peering.directory().set_managers(std::slice::from_ref(&founder));
     }
     // Nodes do not advertise loopback addresses.
@@ -204,7 +204,7 @@ async fn cluster(folder: &Path, raft: &Handle) -> Vec<Board> {
     }
     let all: BTreeSet<NodeId> = boards.iter().map(Board::id).collect();
     until("the planner has promoted all three", || leadership(&boards[0]).voters == all).await;
-    until("the state says so", || {
+    until("the state reflects the change", || {
         let state = boards[0].manager.state().borrow().clone();
         state.nodes().values().filter(|node| node.role == Role::Manager).count() == 3
     })
@@ -214,7 +214,7 @@ async fn cluster(folder: &Path, raft: &Handle) -> Vec<Board> {
 
 #[test]
 fn raft_connects_elects_and_commits_while_the_general_runtime_is_blocked() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let raft = Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let general = Builder::new_current_thread().enable_all().build();
     let (raft, general) = (raft.expect("a runtime"), general.expect("a runtime"));
@@ -235,8 +235,8 @@ fn raft_connects_elects_and_commits_while_the_general_runtime_is_blocked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_boards_find_their_managers_and_survive_the_leaders_loss() {
-    let folder = TempDir::new().expect("a folder");
+async fn three_nodes_become_managers_and_survive_the_leaders_loss() {
+    let folder = TempDir::new().expect("a directory");
     let mut boards = cluster(folder.path(), &Handle::current()).await;
     for (number, board) in (1..).zip(&boards) {
         create(board, number).await;
@@ -245,11 +245,12 @@ async fn three_boards_find_their_managers_and_survive_the_leaders_loss() {
     let dead = boards.remove(0);
     let began = Instant::now();
     dead.die().await;
-    until("another leads", || boards.iter().any(|board| leadership(board).is_leader_here)).await;
+    until("another node is leader", || boards.iter().any(|board| leadership(board).is_leader_here))
+        .await;
     println!("a lost leader was replaced after {:?}", began.elapsed());
     create(&boards[0], 10).await;
     create(&boards[1], 11).await;
-    until("both hold everything", || {
+    until("both nodes have all entries", || {
         boards.iter().all(|board| board.manager.state().borrow().services().len() == 5)
     })
     .await;
@@ -258,7 +259,7 @@ async fn three_boards_find_their_managers_and_survive_the_leaders_loss() {
 /// Single-threaded, so that the log is queried before openraft has read it.
 #[tokio::test]
 async fn an_interrupted_merge_completes_at_the_next_start() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let (kept, given_up) = (folder.path().join("kept"), folder.path().join("given up"));
     let (kept, board) = (Board::start(&kept).await, Board::start(&given_up).await);
     for founder in [&kept, &board] {
@@ -267,8 +268,8 @@ async fn an_interrupted_merge_completes_at_the_next_start() {
         founder.manager.found(draft).await.expect("founded");
         founder.peering.adopt(&cluster).expect("a member");
     }
-    until("the other lets boards in", || leadership(&kept).is_leader_here).await;
-    let place = board.peering.ask_for_place(&kept.peer()).await.expect("a place");
+    until("the other cluster admits nodes", || leadership(&kept).is_leader_here).await;
+    let place = board.peering.ask_for_place(&kept.peer()).await.expect("a membership");
     board.peering.take_place(place).expect("entered");
     // The daemon restarts for its new membership before the log is deleted.
     board.manager.shutdown().await;
@@ -276,22 +277,22 @@ async fn an_interrupted_merge_completes_at_the_next_start() {
 
     let board = Board::start(&given_up).await;
     let of = |board: &Board| board.peering.membership().borrow().member().map(|it| it.cluster);
-    assert_eq!(of(&board), of(&kept), "a member of the other");
+    assert_eq!(of(&board), of(&kept), "a member of the other cluster");
     assert!(!given_up.join("consensus").exists(), "its own cluster's log is forgotten");
     assert!(board.manager.state().borrow().cluster().is_none(), "its own cluster is forgotten");
-    assert!(!leadership(&board).is_leader_here, "it leads nothing");
+    assert!(!leadership(&board).is_leader_here, "the node is not a leader");
 }
 
 /// A former manager still has the CA key and can sign any certificate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_alone_does_not_grant_membership() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let manager = Board::start(&folder.path().join("manager")).await;
     let draft = manager.peering.draft_founding().expect("a draft");
     let cluster = draft.cluster.clone();
     manager.manager.found(draft).await.expect("founded");
     manager.peering.adopt(&cluster).expect("a member");
-    until("it lets boards in", || leadership(&manager).is_leader_here).await;
+    until("the manager admits nodes", || leadership(&manager).is_leader_here).await;
 
     let thief = Board::start(&folder.path().join("thief")).await;
     thief.peering.adopt(&cluster).expect("it has the key");
@@ -306,7 +307,7 @@ async fn a_certificate_alone_does_not_grant_membership() {
     let state = manager.manager.state().borrow().clone();
     let keys = state.nodes().values().map(|node| (node.id, node.key)).collect();
     manager.peering.set_members(MemberList { keys, ..MemberList::default() });
-    until("it knows that it leads", || manager.peering.directory().leader().is_some()).await;
+    until("the node is leader", || manager.peering.directory().leader().is_some()).await;
     let refused = thief.manager.propose(vec![creation(1)]).await;
     assert!(refused.is_err(), "{refused:?}");
     assert!(manager.manager.state().borrow().services().is_empty());

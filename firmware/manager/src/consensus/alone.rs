@@ -35,7 +35,7 @@ pub enum AloneError {
     /// The cluster still has a leader.
     #[error("the cluster still has a leader and a quorum")]
     Led,
-    /// Log or snapshot cannot be written.
+    /// The log or snapshot cannot be written.
     #[error("failed to reinitialize the Raft log")]
     Log(#[source] StartError),
 }
@@ -116,7 +116,7 @@ impl Consensus {
     }
 }
 
-/// What must hold before the recovered cluster makes its first decision.
+/// The commands to apply before the recovered cluster makes its first decision.
 fn recovery_commands(state: &ClusterState, id: NodeId) -> Vec<Command> {
     let mut commands = Vec::new();
     // The log may lack the entry that marked this node's copy of a volume as stale.

@@ -8,7 +8,7 @@ use super::timing::{ELECTION, HEARTBEAT};
 
 /// Entries between snapshots.
 const SNAPSHOT_ITEMS: u64 = 2_000;
-/// Entries kept behind a snapshot, for followers that are a little late.
+/// Entries kept behind a snapshot, for followers that lag slightly.
 const KEPT_ITEMS: u64 = 500;
 /// A follower that lags more entries than this gets a snapshot.
 const LAGGING_ITEMS: u64 = 5_000;

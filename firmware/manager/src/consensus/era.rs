@@ -26,7 +26,7 @@ use super::{
 /// The terms of one era: thirty years of one election per second.
 const TERMS: u64 = 1_000_000_000;
 
-/// How long a former manager waits for its own quorum. It covers an election on slow cards.
+/// How long a former manager waits for its own quorum. It covers an election on slow SD cards.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The first term of the era of `term`.
@@ -98,12 +98,13 @@ impl Consensus {
             return Some(Reply::Refused("the peer is discarding a superseded log".to_owned()));
         }
         let own = running.log.vote()?.term;
-        // Term 0 is no campaign: a learner asks whether it is still a member.
+        // Term 0 is not a campaign: a learner asks whether it is still a member.
         if ballot.term == 0 || ballot.term >= start(own) {
             return None;
         }
         if running.log.is_empty() {
-            // The request woke this node. It becomes dormant once that leader falls silent.
+            // The request woke this node. It becomes dormant once that leader stops sending
+            // heartbeats.
             self.inner.view.follow(ballot.candidate, Instant::now(), None);
         }
         Some(Reply::NotAVoter(dismissal(own)))

@@ -173,29 +173,29 @@ mod tests {
 
     #[test]
     fn an_inaccessible_log_is_neither_lost_nor_corrupt() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let log = folder.path().join(LOG_FOLDER);
         std::os::unix::fs::symlink(&log, &log).expect("a link to itself");
         let key = DiskKey::derive(b"a board's");
         let error = holds_log(folder.path(), NodeId::default(), &key);
-        let error = error.expect_err("nobody can tell");
+        let error = error.expect_err("the log is inaccessible");
         assert!(!error.is_damage(), "{error}");
     }
 
     #[test]
     fn a_log_that_continues_its_snapshot_fits() {
-        assert!(fit(None, None, None), "a new board's");
+        assert!(fit(None, None, None), "a new node's log");
         assert!(fit(None, at(1, 9), None), "nothing was replaced yet");
         assert!(fit(at(1, 5), at(1, 9), at(1, 5)));
-        assert!(fit(at(1, 3), at(1, 9), at(1, 5)), "the snapshot came first, then the plug");
-        assert!(fit(None, at(1, 9), at(2, 20)), "it came from a leader, then the plug");
+        assert!(fit(at(1, 3), at(1, 9), at(1, 5)), "power cut after a snapshot");
+        assert!(fit(None, at(1, 9), at(2, 20)), "power cut after a leader's snapshot");
     }
 
     #[test]
     fn a_log_that_begins_after_its_snapshot_or_contradicts_it_does_not_fit() {
         assert!(!fit(at(1, 5), at(1, 9), None), "the snapshot is gone");
         assert!(!fit(at(1, 5), at(1, 9), at(1, 4)), "the snapshot is an old one");
-        assert!(!fit(None, at(1, 20), at(2, 20)), "two items in one place");
+        assert!(!fit(None, at(1, 20), at(2, 20)), "conflicting entries at one index");
         assert!(!fit(None, at(1, 30), at(2, 20)), "a tail that no quorum agreed to");
     }
 }

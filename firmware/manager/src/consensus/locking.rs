@@ -66,7 +66,7 @@ impl Consensus {
         {
             let mut may_begin = self.inner.lifecycle.lock().await;
             let locked = self.inner.locked.borrow().clone().ok_or(UnlockError::Open)?;
-            // Decryption has the last word: the checksum may be what is wrong.
+            // Decryption is authoritative, because the checksum itself may be corrupt.
             let secret = LogSecret::unlock(&locked.bytes, key).ok_or(match locked.integrity {
                 Integrity::Corrupt => UnlockError::Corrupt,
                 Integrity::Verified | Integrity::Unknown => UnlockError::WrongKey,

@@ -186,7 +186,7 @@ impl Log {
         self.contents().summary.last.is_none()
     }
 
-    /// The last vote given.
+    /// The last vote cast.
     pub(crate) fn vote(&self) -> Option<Ballot> {
         self.contents().summary.vote
     }
@@ -222,17 +222,17 @@ impl Log {
         self.contents().room
     }
 
-    /// Whether its reserve is untouched.
+    /// Whether the log's reserve is untouched.
     pub(crate) fn has_reserve(&self) -> bool {
         self.room() >= segment::SEGMENT_BYTES
     }
 
-    /// How long its flushes take.
+    /// The log's flush latency.
     pub(crate) const fn latency(&self) -> &Latency {
         &self.latency
     }
 
-    /// Votes. Returns once the vote is durable.
+    /// Saves a vote. Returns once the vote is durable.
     ///
     /// The outcome of an election in which this node has already voted is not a new vote. Raft
     /// does not need it on disk, so it is written with the winner's first entry. That saves one

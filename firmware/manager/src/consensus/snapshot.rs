@@ -44,7 +44,7 @@ pub(crate) struct Image {
 /// Snapshot metadata.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Head {
-    /// The last entry in it.
+    /// The last entry that the snapshot includes.
     pub(crate) applied: Option<Position>,
     /// The position of the membership entry.
     pub(crate) voters_since: Option<Position>,
@@ -58,7 +58,7 @@ pub(crate) struct Head {
 #[derive(Serialize, Deserialize)]
 struct Body {
     head: Head,
-    /// As `cluster` encodes it, with a version of its own.
+    /// The state in the separately versioned encoding of `cluster`.
     state: Vec<u8>,
 }
 
@@ -93,7 +93,7 @@ impl From<SnapshotError> for io::Error {
     }
 }
 
-/// A snapshot's bytes, or where they are.
+/// A snapshot's bytes, in memory or on disk.
 #[derive(Debug, Clone)]
 pub(crate) struct SnapshotFile {
     bytes: u64,
@@ -109,7 +109,7 @@ enum Source {
         path: PathBuf,
         key: DiskKey,
     },
-    /// From another manager.
+    /// Bytes received from another manager.
     Received(Arc<[u8]>),
 }
 

@@ -81,7 +81,7 @@ pub(crate) struct Append {
 /// A request for a vote.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Candidacy {
-    /// The vote asked for.
+    /// The requested vote.
     pub(crate) ballot: Ballot,
     /// The candidate's last entry.
     pub(crate) last: Option<Position>,
@@ -121,17 +121,17 @@ pub(crate) struct Dismissal {
 /// The response to a request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
-    /// To an append.
+    /// The response to an append.
     Appended(Appended),
-    /// To a vote or pre-vote request.
+    /// The response to a vote or pre-vote request.
     Voted(Voted),
-    /// To a leadership transfer.
+    /// The response to a leadership transfer.
     Leading(Result<(), HandoverRefusal>),
-    /// To a snapshot: the receiver's vote.
+    /// The response to a snapshot: the receiver's vote.
     Installed(Ballot),
-    /// To commands.
+    /// The response to a proposal.
     Proposed(#[serde(with = "bramble_cluster::format::embedded")] Result<Vec<Outcome>, Refusal>),
-    /// To a node that asks for votes without being a voter.
+    /// The response to a vote request from a node that is not a voter.
     NotAVoter(Dismissal),
     /// The receiver is not running Raft.
     Dormant,
@@ -158,12 +158,12 @@ pub(crate) enum Appended {
     LaterVote(Ballot),
 }
 
-/// The answer to a candidate.
+/// The response to a candidate.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Voted {
     /// The voter's current vote.
     pub(crate) ballot: Ballot,
-    /// Whether it is for the candidate.
+    /// Whether the vote was granted to the candidate.
     pub(crate) is_granted: bool,
     /// The voter's last entry.
     pub(crate) last: Option<Position>,

@@ -111,7 +111,7 @@ impl InMemoryConsensus {
     pub(crate) async fn until(&self, what: &str, wanted: impl FnMut(&Arc<ClusterState>) -> bool) {
         let mut state = self.consensus.state.clone();
         let waiting = tokio::time::timeout(Duration::from_secs(5), state.wait_for(wanted));
-        waiting.await.unwrap_or_else(|_| panic!("never {what}")).expect("open");
+        waiting.await.unwrap_or_else(|_| panic!("timed out waiting until {what}")).expect("open");
     }
 }
 
@@ -147,7 +147,7 @@ pub(crate) fn description(number: u128) -> NodeDescription {
 }
 
 fn admission(number: u128) -> Box<NodeAdmission> {
-    let key = Digest::from_bytes([u8::try_from(number).expect("few nodes"); 32]);
+    let key = Digest::from_bytes([u8::try_from(number).expect("the node number fits"); 32]);
     let (id, description) = (id(number), description(number));
     Box::new(NodeAdmission { id, spec: NodeSpec::default(), description, key })
 }

@@ -102,7 +102,7 @@ fn a_new_term_starts_without_contacts() {
     assert_eq!((heard.leading_since, heard.former_leader), (at(2_000), Some(NODE)));
     assert!(heard.contacts.is_empty());
     contacts.end(1);
-    assert_eq!(contacts.term(), Some(2), "an old leadership's end does not end the new one");
+    assert_eq!(contacts.term(), Some(2), "ending an old term does not end the new one");
     contacts.end(2);
     assert_eq!(contacts.term(), None);
 }

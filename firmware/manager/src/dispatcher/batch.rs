@@ -16,7 +16,7 @@ const TOGETHER: usize = 256;
 /// Proposal timeout. Nodes resend unacknowledged reports.
 const PROPOSAL: Duration = COMMIT_TIMEOUT;
 
-/// Changes that one node asks for.
+/// Changes requested by one node.
 #[derive(Debug)]
 pub(crate) struct Batch {
     pub(crate) commands: Vec<Command>,

@@ -78,12 +78,12 @@ impl Board {
         let mut node = self.call(number, number, description(number)).await;
         let welcome = node.receive().await;
         let LeaderMessage::Welcome(Welcome { leader, .. }) = welcome else {
-            panic!("no welcome but {welcome:?}");
+            panic!("expected a welcome, got {welcome:?}");
         };
         assert_eq!(leader, id(1));
         let first = node.receive().await;
         let LeaderMessage::Assignment(change) = first else {
-            panic!("no assignment but {first:?}")
+            panic!("expected an assignment, got {first:?}")
         };
         node.assigned(*change);
         node
@@ -116,7 +116,7 @@ impl Node {
         while map.tasks.len() != tasks {
             let next = timeout(SOON, self.receiver.receive()).await.expect("in time");
             if let Some(LeaderMessage::NetworkMap(change)) = next.expect("sound") {
-                map = map.changed(&change).expect("it goes on from what was said before");
+                map = map.changed(&change).expect("the delta applies to the previous state");
             }
         }
         map
@@ -136,7 +136,7 @@ impl Node {
 
     /// Applies a delta and returns the assigned tasks.
     fn assigned(&mut self, change: AssignmentChange) -> Vec<TaskId> {
-        self.told = self.told.changed(change).expect("it goes on from what was said before");
+        self.told = self.told.changed(change).expect("the delta applies to the previous state");
         self.told.tasks.iter().map(|task| task.id).collect()
     }
 
@@ -291,7 +291,7 @@ async fn a_follower_redirects_to_the_leader() {
     board.cluster.depose(Some(id(2)));
     let mut node = board.call(1, 1, description(1)).await;
     let LeaderMessage::NotLeader { leader, managers } = node.receive().await else {
-        panic!("not sent away");
+        panic!("expected a redirect");
     };
     assert_eq!(leader.expect("known").id, id(2));
     assert_eq!(managers.len(), 2);
@@ -305,7 +305,7 @@ async fn a_worker_redirects_from_its_directory() {
     board.cluster.depose(None);
     let mut node = board.call(1, 1, description(1)).await;
     let LeaderMessage::NotLeader { leader, .. } = node.receive().await else {
-        panic!("not sent away");
+        panic!("expected a redirect");
     };
     assert_eq!(leader.expect("known").id, id(8));
 }
@@ -317,12 +317,14 @@ async fn a_hello_during_an_election_waits_for_the_result() {
     let mut node = board.call(1, 1, description(1)).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
     board.cluster.lead(2);
-    let LeaderMessage::Welcome(welcome) = node.receive().await else { panic!("not welcomed") };
+    let LeaderMessage::Welcome(welcome) = node.receive().await else {
+        panic!("expected a welcome")
+    };
     assert_eq!(welcome.term, 2);
 }
 
 #[tokio::test]
-async fn a_deposed_leader_sends_its_nodes_to_the_new_one() {
+async fn a_deposed_leader_redirects_to_its_successor() {
     let board = board(2);
     board.cluster.set_voters(&[1, 2]);
     let mut node = board.session(2).await;
@@ -360,7 +362,9 @@ async fn unknown_and_removed_nodes_are_rejected() {
     let board = board(2);
     let mut node = board.session(2).await;
     let mut stranger = board.call(9, 9, description(9)).await;
-    let LeaderMessage::Refused { reason } = stranger.receive().await else { panic!("let in") };
+    let LeaderMessage::Refused { reason } = stranger.receive().await else {
+        panic!("expected a rejection")
+    };
     assert!(reason.contains("not a member"), "{reason}");
     board.cluster.apply(vec![Command::RemoveNode { id: id(2), is_forced: true }]);
     loop {
@@ -370,20 +374,24 @@ async fn unknown_and_removed_nodes_are_rejected() {
                 break;
             }
             Some(_) => {}
-            None => panic!("the session ended without a word"),
+            None => panic!("the session ended without a message"),
         }
     }
     let mut again = board.call(2, 2, description(2)).await;
-    let LeaderMessage::Refused { reason } = again.receive().await else { panic!("let in") };
+    let LeaderMessage::Refused { reason } = again.receive().await else {
+        panic!("expected a rejection")
+    };
     assert!(reason.contains("was removed"), "{reason}");
 }
 
 #[tokio::test]
-async fn two_boards_with_one_identity_are_told_apart() {
+async fn two_nodes_with_one_identity_are_detected() {
     let board = board(2);
     let _node = board.session(2).await;
     let mut copy = board.call(2, 77, description(2)).await;
-    let LeaderMessage::Refused { reason } = copy.receive().await else { panic!("let in") };
+    let LeaderMessage::Refused { reason } = copy.receive().await else {
+        panic!("expected a rejection")
+    };
     assert!(reason.contains("cloned"), "{reason}");
 }
 
@@ -428,8 +436,8 @@ async fn a_node_may_leave_once_its_tasks_run_elsewhere() {
     };
     let is_spread = |state: &Arc<ClusterState>| run_on(state, 1) == 2 && run_on(state, 2) == 2;
     board.cluster.until("spread", is_spread).await;
-    leave.send(()).expect("the board listens");
-    timeout(SOON, second).await.expect("in time").expect("it may leave");
+    leave.send(()).expect("the node listens");
+    timeout(SOON, second).await.expect("in time").expect("the node may leave");
     assert_eq!(run_on(&board.cluster.state(), 1), 4);
     first.abort();
 }
@@ -442,8 +450,8 @@ async fn the_only_node_may_leave_immediately() {
     board.cluster.apply(vec![service(1, 2)]);
     let is_running = |_: &Arc<ClusterState>| task_states(&board.cluster) == [TaskState::Running; 2];
     board.cluster.until("running", is_running).await;
-    leave.send(()).expect("the board listens");
-    timeout(SOON, only).await.expect("in time").expect("it may leave");
+    leave.send(()).expect("the node listens");
+    timeout(SOON, only).await.expect("in time").expect("the node may leave");
 }
 
 #[tokio::test]

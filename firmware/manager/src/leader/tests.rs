@@ -30,7 +30,7 @@ async fn until_leading(contacts: &Contacts, term: u64) {
 }
 
 #[tokio::test]
-async fn a_node_that_is_heard_of_is_ready_and_one_that_falls_silent_is_down_in_time() {
+async fn a_node_is_ready_with_heartbeats_and_is_down_in_time_without_them() {
     let cluster = InMemoryConsensus::new(2);
     let (contacts, _running) = lead(&cluster);
     until_leading(&contacts, 1).await;
@@ -73,7 +73,7 @@ async fn an_idle_leader_writes_nothing_for_heartbeats() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_lead_plans_nothing() {
+async fn a_follower_plans_nothing() {
     let cluster = InMemoryConsensus::new(1);
     cluster.depose(Some(id(2)));
     let (contacts, _running) = lead(&cluster);

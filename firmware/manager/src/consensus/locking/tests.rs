@@ -21,7 +21,7 @@ async fn start(folder: &std::path::Path) -> Consensus {
         wall_clock: Arc::new(|| Timestamp::from_millis(1_800_000_000_000)),
         runtime: tokio::runtime::Handle::current(),
     };
-    Consensus::start(config).await.expect("it starts")
+    Consensus::start(config).await.expect("startup succeeds")
 }
 
 fn founding() -> Command {
@@ -51,23 +51,23 @@ async fn is_founded(consensus: &Consensus) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_locked_log_waits_for_its_key_and_loses_nothing() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let consensus = start(folder.path()).await;
     consensus.found(vec![founding()]).await.expect("founded");
     let (first, second) = (UnlockKey([1; 32]), UnlockKey([2; 32]));
     for key in [&first, &second] {
         consensus.set_lock(Some(key)).await.expect("it is locked");
-        assert!(!consensus.is_locked(), "who has it open goes on");
+        assert!(!consensus.is_locked(), "an unlocked manager stays unlocked");
     }
     consensus.shutdown().await;
     drop(consensus);
 
     let consensus = start(folder.path()).await;
     assert!(consensus.is_locked() && consensus.is_dormant());
-    assert!(consensus.state().borrow().cluster().is_none(), "it knows nothing");
+    assert!(consensus.state().borrow().cluster().is_none(), "the state is empty");
     assert!(matches!(consensus.unlock(&first).await, Err(UnlockError::WrongKey)));
     assert!(consensus.is_locked());
-    consensus.unlock(&second).await.expect("it is the key");
+    consensus.unlock(&second).await.expect("the key is correct");
     assert!(is_founded(&consensus).await);
     assert!(matches!(consensus.unlock(&second).await, Err(UnlockError::Open)));
     consensus.set_lock(None).await.expect("it is open");
@@ -81,24 +81,24 @@ async fn a_locked_log_waits_for_its_key_and_loses_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_power_cut_during_reencryption_changes_nothing() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let consensus = start(folder.path()).await;
     consensus.found(vec![founding()]).await.expect("founded");
     consensus.shutdown().await;
     drop(consensus);
     // A partial copy with its autolock file.
     let anew = folder.path().join("consensus.anew");
-    std::fs::create_dir_all(anew.join("log")).expect("a folder");
+    std::fs::create_dir_all(anew.join("log")).expect("a directory");
     std::fs::write(anew.join("lock"), b"half").expect("a file");
     let consensus = start(folder.path()).await;
     assert!(!consensus.is_locked() && is_founded(&consensus).await);
-    assert!(!anew.exists(), "it is taken away");
+    assert!(!anew.exists(), "the partial copy is removed");
     consensus.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_without_a_checksum_opens_and_gets_one() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let (key, wrong) = (UnlockKey([1; 32]), UnlockKey([2; 32]));
     let consensus = start(folder.path()).await;
     consensus.found(vec![founding()]).await.expect("founded");
@@ -113,7 +113,7 @@ async fn a_lock_without_a_checksum_opens_and_gets_one() {
 
     let consensus = start(folder.path()).await;
     assert!(matches!(consensus.unlock(&wrong).await, Err(UnlockError::WrongKey)));
-    consensus.unlock(&key).await.expect("it is the key");
+    consensus.unlock(&key).await.expect("the key is correct");
     assert!(is_founded(&consensus).await);
     consensus.shutdown().await;
     drop(consensus);

@@ -29,7 +29,7 @@ const VERSION: u8 = 1;
 pub(crate) enum Change {
     /// The first change of every segment: the log's state at that point.
     Opened(Summary),
-    /// A vote was given.
+    /// This node cast a vote.
     Voted(Ballot),
     /// An entry was appended.
     Appended(Item),
@@ -46,9 +46,9 @@ pub(crate) enum Change {
 pub(crate) struct Summary {
     /// The node that owns the log. No other node can use it.
     pub(crate) owner: NodeId,
-    /// How often the log was emptied because its node ceased to be a voter.
+    /// How many times the log was emptied because its node ceased to be a voter.
     pub(crate) era: u64,
-    /// The last vote given.
+    /// The last vote cast.
     pub(crate) vote: Option<Ballot>,
     /// The last entry that was dropped because a snapshot has it.
     pub(crate) purged: Option<Position>,

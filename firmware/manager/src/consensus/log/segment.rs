@@ -20,8 +20,8 @@ use crate::consensus::log::{
 /// A segment is full when the next frame would end beyond this. A larger frame gets a segment of
 /// its own.
 pub(crate) const SEGMENT_BYTES: u64 = 4 * 1024 * 1024;
-/// Space is allocated in steps of this, filled with zeros: a small cluster's log stays small, and
-/// a flush inside allocated space has no file size or extent to write besides the data.
+/// Space is allocated and zero-filled in steps of this size. That keeps a small cluster's log
+/// small, and a flush within allocated space need not update the file size or extents.
 pub(crate) const ALLOCATION_BYTES: u64 = 256 * 1024;
 
 /// Even an interrupted allocation ends on a sector boundary, so any other length is a truncation.

@@ -52,7 +52,7 @@ fn range(range: Range<u64>) -> Vec<u64> {
 
 #[test]
 fn only_the_outcome_of_an_election_already_voted_in_waits_for_the_next_flush() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let ballot = |term, is_won| Ballot { term, candidate: NODE, is_won };
     let stored_after = |vote, items: Vec<Item>| {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
@@ -73,7 +73,7 @@ fn only_the_outcome_of_an_election_already_voted_in_waits_for_the_next_flush() {
 
 #[test]
 fn writes_survive_a_reopen() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let ballot = Ballot { term: 3, candidate: NODE, is_won: true };
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
@@ -100,7 +100,7 @@ fn writes_survive_a_reopen() {
 
 #[test]
 fn an_idle_log_writes_nothing_even_for_a_new_commit_index() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
         append(&log, vec![item(1, 0)]).await;
@@ -134,7 +134,7 @@ fn five_frames(folder: &Path) -> Vec<usize> {
 
 /// Returns the entry indexes of a log whose only segment contains `bytes`.
 fn reopen(bytes: &[u8]) -> Result<Vec<u64>, LogError> {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     fs::write(segment::path(folder.path(), 1), bytes).expect("written");
     let found = Log::open(folder.path(), NODE, &key())?;
     let found = run(async {
@@ -153,10 +153,10 @@ fn reopen(bytes: &[u8]) -> Result<Vec<u64>, LogError> {
 
 #[test]
 fn a_tail_torn_at_any_byte_is_cut_at_the_last_good_frame() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let ends = five_frames(folder.path());
     let bytes = fs::read(segment::path(folder.path(), 1)).expect("read");
-    // Postcard may end a frame with zeros, so the end as seen may be short of the true one.
+    // Postcard may end a frame with zeros, so the end that is detected may precede the true one.
     for torn in ends[3] + 8..ends[4] {
         // Only a part of the last frame reached the disk: the rest of its space is zero ...
         let mut half = bytes.clone();
@@ -175,7 +175,7 @@ fn a_tail_torn_at_any_byte_is_cut_at_the_last_good_frame() {
 
 #[test]
 fn a_flipped_byte_in_the_tail_cuts_it_and_one_before_the_tail_stops_the_node() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let ends = five_frames(folder.path());
     let bytes = fs::read(segment::path(folder.path(), 1)).expect("read");
     let mut cuts = 0;
@@ -204,7 +204,7 @@ fn a_flipped_byte_in_the_tail_cuts_it_and_one_before_the_tail_stops_the_node() {
 
 #[test]
 fn a_corrupt_older_segment_or_a_missing_segment_stops_the_node() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
         for index in 0..12 {
@@ -229,7 +229,7 @@ fn a_corrupt_older_segment_or_a_missing_segment_stops_the_node() {
 
 #[test]
 fn purging_removes_segments_and_survives_a_crash_at_each_removal() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
         for index in 0..12 {
@@ -241,7 +241,7 @@ fn purging_removes_segments_and_survives_a_crash_at_each_removal() {
         let numbers = segment::list(folder.path()).expect("listed");
         let all = segment::list(before.path()).expect("listed");
         assert!(numbers.len() < all.len(), "{numbers:?} of {all:?}");
-        // As if the process had died between two removals.
+        // Simulate a crash between two removals.
         let after = copy(folder.path());
         let gone: Vec<u64> = all.iter().copied().filter(|it| !numbers.contains(it)).collect();
         for kept in 0..=gone.len() {
@@ -260,7 +260,7 @@ fn purging_removes_segments_and_survives_a_crash_at_each_removal() {
 }
 
 fn copy(folder: &Path) -> TempDir {
-    let copy = TempDir::new().expect("a folder");
+    let copy = TempDir::new().expect("a directory");
     for number in segment::list(folder).expect("listed") {
         let to = segment::path(copy.path(), number);
         fs::copy(segment::path(folder, number), to).expect("copied");
@@ -270,7 +270,7 @@ fn copy(folder: &Path) -> TempDir {
 
 #[test]
 fn appends_continue_after_a_purge_beyond_the_end() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
         append(&log, vec![item(1, 0), item(1, 1)]).await;
@@ -286,7 +286,7 @@ fn appends_continue_after_a_purge_beyond_the_end() {
 
 #[test]
 fn uncached_entries_are_read_from_disk() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
         let items: Vec<Item> = (0..40).map(|index| large_item(index, 100_000)).collect();
@@ -304,7 +304,7 @@ fn uncached_entries_are_read_from_disk() {
 
 #[test]
 fn emptying_the_log_keeps_the_vote_even_after_a_crash() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let ballot = Ballot { term: 9, candidate: NodeId::from_random(2), is_won: false };
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
@@ -328,7 +328,7 @@ fn emptying_the_log_keeps_the_vote_even_after_a_crash() {
 
 #[test]
 fn a_log_of_another_node_is_refused() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     drop(Log::open(folder.path(), NODE, &key()).expect("opened"));
     let other = NodeId::from_random(8);
     let opened = Log::open(folder.path(), other, &key());
@@ -337,7 +337,7 @@ fn a_log_of_another_node_is_refused() {
 
 #[test]
 fn the_log_is_encrypted_and_rejects_another_identity() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
         append(&log, vec![large_item(0, 100)]).await;
@@ -352,11 +352,12 @@ fn the_log_is_encrypted_and_rejects_another_identity() {
 #[test]
 fn a_long_log_is_opened_in_little_memory() {
     let peak_kib = || -> u64 {
-        let status = std::fs::read_to_string("/proc/self/status").expect("the kernel tells it");
+        let status =
+            std::fs::read_to_string("/proc/self/status").expect("the process status is readable");
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a line");
         line.trim().trim_end_matches(" kB").parse().expect("a number")
     };
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
         let commands = vec![Command::RemoveTask { id: TaskId::from_random(1) }; 1_000];
@@ -380,7 +381,7 @@ fn a_long_log_is_opened_in_little_memory() {
 
 #[test]
 fn queued_appends_share_flushes_and_complete_in_order() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
         let (sender, receiver) = channel::channel();
@@ -388,7 +389,7 @@ fn queued_appends_share_flushes_and_complete_in_order() {
             let sender = sender.clone();
             let done: Done = Box::new(move |result| {
                 result.expect("durable");
-                sender.send(index).expect("somebody listens");
+                sender.send(index).expect("the receiver is open");
             });
             log.append(vec![item(1, index)], done).await.expect("appended");
         }
@@ -430,7 +431,7 @@ proptest::proptest! {
     fn arbitrary_bytes_do_not_panic_the_reader(
         bytes in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..600),
     ) {
-        let folder = TempDir::new().expect("a folder");
+        let folder = TempDir::new().expect("a directory");
         fs::write(segment::path(folder.path(), 1), &bytes).expect("written");
         // Garbage must not be treated as an empty log.
         proptest::prop_assert!(Log::open(folder.path(), NODE, &key()).is_err());
@@ -441,7 +442,7 @@ proptest::proptest! {
 
 #[test]
 fn the_cache_limits_the_number_of_small_entries() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
         append(&log, (0..2_000).map(|index| item(1, index)).collect()).await;

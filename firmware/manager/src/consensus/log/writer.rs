@@ -32,7 +32,7 @@ pub(crate) struct Job {
     pub(crate) done: Option<Done>,
 }
 
-/// A change, as bytes.
+/// An encoded change.
 #[derive(Debug)]
 pub(crate) struct Encoded {
     pub(crate) bytes: Vec<u8>,
@@ -63,7 +63,7 @@ struct Frame {
 }
 
 impl Writer {
-    /// Continues `segment`, the newest.
+    /// Continues writing to the newest segment.
     pub(crate) fn new(
         folder: PathBuf,
         segment: Segment,

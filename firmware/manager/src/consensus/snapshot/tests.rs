@@ -25,7 +25,7 @@ fn image(index: u64) -> Image {
 
 #[test]
 fn a_snapshot_survives_a_reopen_and_leftovers_are_removed() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let (snapshots, found) = SnapshotFolder::open(folder.path(), &key()).expect("opened");
     assert!(found.is_none() && snapshots.current().is_none());
     snapshots.save(&image(5)).expect("saved");
@@ -38,7 +38,7 @@ fn a_snapshot_survives_a_reopen_and_leftovers_are_removed() {
 
 #[test]
 fn an_older_snapshot_does_not_replace_a_newer_one() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let (snapshots, _) = SnapshotFolder::open(folder.path(), &key()).expect("opened");
     let (_, newer) = snapshots.save(&image(9)).expect("saved");
     let (head, file) = snapshots.save(&image(8)).expect("not needed");
@@ -52,7 +52,7 @@ fn an_older_snapshot_does_not_replace_a_newer_one() {
 
 #[test]
 fn a_snapshot_can_be_read_while_a_newer_one_replaces_it() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     let (snapshots, _) = SnapshotFolder::open(folder.path(), &key()).expect("opened");
     let (_, older) = snapshots.save(&image(1)).expect("saved");
     snapshots.save(&image(2)).expect("saved");
@@ -63,7 +63,7 @@ fn a_snapshot_can_be_read_while_a_newer_one_replaces_it() {
 
 #[test]
 fn an_io_error_names_the_file_and_is_not_corruption() {
-    let folder = TempDir::new().expect("a folder");
+    let folder = TempDir::new().expect("a directory");
     // Opening a directory succeeds, but reading it fails.
     fs::create_dir_all(folder.path().join(NAME).join("anything")).expect("made");
     let error = SnapshotFolder::open(folder.path(), &key()).expect_err("it cannot be read");

@@ -18,12 +18,12 @@ struct Builder;
 
 impl StoreBuilder<Types, LogStore, StateMachine, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<Types>> {
-        let folder = TempDir::new().expect("a folder");
+        let folder = TempDir::new().expect("a directory");
         let node = bramble_cluster::NodeId::from_random(0);
         let key = bramble_peering::DiskKey::derive(b"this board's");
         let log = Log::open(&folder.path().join("log"), node, &key).expect("a log");
         let (snapshots, image) =
-            SnapshotFolder::open(&folder.path().join("snapshot"), &key).expect("a folder");
+            SnapshotFolder::open(&folder.path().join("snapshot"), &key).expect("a directory");
         let space = Arc::new(Space::new(folder.path().to_owned()));
         let published = watch::Sender::new(Arc::default());
         let machine =
@@ -39,7 +39,7 @@ fn openraft_accepts_the_store() {
     runtime
         .expect("a runtime")
         .block_on(Suite::test_all(Builder))
-        .expect("openraft's suite is green");
+        .expect("openraft's suite passes");
 }
 
 #[tokio::test]

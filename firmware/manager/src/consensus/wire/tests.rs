@@ -11,7 +11,7 @@ const BALLOT: Ballot = Ballot { term: 3, candidate: NODE, is_won: true };
 const POSITION: Position = Position { term: 3, index: 4 };
 
 fn hex(message: &impl Serialize) -> String {
-    let bytes = postcard::to_allocvec(message).expect("it is encoded");
+    let bytes = postcard::to_allocvec(message).expect("encoding succeeds");
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -20,8 +20,8 @@ fn older() -> Vocabulary {
         .bytes()
         .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     // The fields before `tunnel_key`.
-    *types.get_mut(&number).expect("it is a type") = 8;
-    decode(&encode(&types)).expect("a vocabulary")
+    *types.get_mut(&number).expect("the type exists") = 8;
+    decode(&encode(&types)).expect("valid schema capabilities")
 }
 
 #[tokio::test]
@@ -33,7 +33,7 @@ async fn unsupported_fields_are_deferred_until_older_nodes_are_updated() {
         let node = state.node(id(2)).expect("a node");
         node.status.state == NodeState::Ready && !node.description.understands.is_empty()
     };
-    board.cluster.until("an older board is there", is_there).await;
+    board.cluster.until("an older node has joined", is_there).await;
     let whole =
         NodeDescription { hostname: "new".to_owned(), tunnel_key: Some([1; 32]), ..description(1) };
     let _new = board.call(1, 1, whole.clone()).await;
