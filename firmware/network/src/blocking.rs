@@ -56,7 +56,7 @@ mod tests {
         let (beat, heard) = mpsc::channel();
         let work = urgently("test", async move {
             tokio::task::yield_now().await;
-            beat.send(()).expect("somebody listens");
+            beat.send(()).expect("the receiver is open");
             std::future::pending().await
         });
         let mut work = Box::pin(work);
@@ -74,6 +74,6 @@ mod tests {
             tokio::spawn(async move { beat.send(()) });
             heard.recv_timeout(Duration::from_secs(30))
         }));
-        assert_eq!(waiting.await.expect("it ends"), Ok(()));
+        assert_eq!(waiting.await.expect("the work finishes"), Ok(()));
     }
 }

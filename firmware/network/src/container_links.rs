@@ -1,7 +1,7 @@
 //! Container links: a network namespace per container, connected to the node by a veth pair.
 //!
-//! A container has one interface, `eth0`, with an address for each of its networks. All it sends
-//! goes to the node, which routes.
+//! A container has one interface, `eth0`, with an address for each of its networks. The node routes
+//! all of its traffic.
 
 mod gate;
 mod places;

@@ -72,12 +72,12 @@ impl Gateway {
         Ok(free_beside(&addresses.chain(routes).collect::<Vec<_>>()))
     }
 
-    /// Its number.
+    /// The gateway's number.
     pub fn number(self) -> u16 {
         self.number
     }
 
-    /// The first address of its subnet.
+    /// The first address of the gateway's subnet.
     pub fn network(self) -> Ipv4Addr {
         let [range, third] = self.number.to_be_bytes();
         let [first, second] = RANGES[usize::from(range) % RANGES.len()];
@@ -281,6 +281,6 @@ mod tests {
         let interfaces: BTreeSet<_> = all.iter().map(|it| it.interface()).collect();
         let networks: BTreeSet<_> = all.iter().map(|it| it.network()).collect();
         assert_eq!((interfaces.len(), networks.len()), (512, 512));
-        assert!(interfaces.iter().all(|name| name.len() <= 15), "the kernel takes no longer ones");
+        assert!(interfaces.iter().all(|name| name.len() <= 15), "the kernel rejects longer names");
     }
 }

@@ -58,7 +58,7 @@ pub enum HomeLinkError {
     /// The parent interface does not exist.
     #[error("this node has no interface {name}, specified by the network's `parent` option")]
     NoParent {
-        /// Its name.
+        /// The interface name.
         name: String,
     },
     /// A netlink request failed.

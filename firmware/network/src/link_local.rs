@@ -209,10 +209,10 @@ mod tests {
     fn an_address_is_probed_three_times_then_claimed() {
         let mut now = Instant::now();
         let mut claim = Claim::new(ME);
-        assert_eq!(claim.wake_at(), None, "nothing happens before it is wanted");
+        assert_eq!(claim.wake_at(), None, "an idle claim does nothing");
         claim.make(now);
         let (orders, took) = settle(&mut claim, &mut now);
-        let address = taken(&orders).expect("nobody minds");
+        let address = taken(&orders).expect("no conflict");
         assert!(address.is_link_local() && !matches!(address.octets(), [_, _, 0 | 255, _]));
         let probe = Order::Send(Arp::probe(ME, address));
         let announcement = Order::Send(Arp::announcement(ME, address));
@@ -226,7 +226,7 @@ mod tests {
         assert_eq!(
             taken(&settle(&mut again, &mut now).0),
             Some(address),
-            "the same board, the same"
+            "the same node picks the same address"
         );
     }
 
@@ -235,23 +235,23 @@ mod tests {
         let mut now = Instant::now();
         let mut claim = Claim::new(ME);
         claim.make(now);
-        now = claim.wake_at().expect("it asks");
-        let [Order::Send(probe)] = claim.tick(now)[..] else { panic!("it asks") };
+        now = claim.wake_at().expect("a probe is due");
+        let [Order::Send(probe)] = claim.tick(now)[..] else { panic!("expected a probe") };
         let first = probe.target_address;
         let mine = Arp::announcement(ME, first);
-        assert_eq!(claim.hear(&mine, now), [], "our own echo is no conflict");
+        assert_eq!(claim.hear(&mine, now), [], "an echo is not a conflict");
         assert_eq!(claim.hear(&Arp::announcement(OTHER, first), now), []);
         let (orders, _) = settle(&mut claim, &mut now);
         assert!(taken(&orders).is_some_and(|address| address != first));
     }
 
     #[test]
-    fn two_boards_that_want_the_same_address_at_once_both_leave_it() {
+    fn two_nodes_that_probe_the_same_address_both_abandon_it() {
         let mut now = Instant::now();
         let mut claim = Claim::new(ME);
         claim.make(now);
-        now = claim.wake_at().expect("it asks");
-        let [Order::Send(probe)] = claim.tick(now)[..] else { panic!("it asks") };
+        now = claim.wake_at().expect("a probe is due");
+        let [Order::Send(probe)] = claim.tick(now)[..] else { panic!("expected a probe") };
         claim.hear(&Arp::probe(OTHER, probe.target_address), now);
         let address = taken(&settle(&mut claim, &mut now).0);
         assert!(address.is_some_and(|address| address != probe.target_address));
@@ -262,12 +262,16 @@ mod tests {
         let mut now = Instant::now();
         let mut claim = Claim::new(ME);
         claim.make(now);
-        let address = taken(&settle(&mut claim, &mut now).0).expect("it holds");
+        let address = taken(&settle(&mut claim, &mut now).0).expect("the address is held");
         let rival = Arp::announcement(OTHER, address);
         let defence = Order::Send(Arp::announcement(ME, address));
         assert_eq!(claim.hear(&rival, now), [defence]);
         now += Duration::from_secs(11);
-        assert_eq!(claim.hear(&rival, now), [defence], "long after, it is defended again");
+        assert_eq!(
+            claim.hear(&rival, now),
+            [defence],
+            "the address is defended again after the interval"
+        );
         now += Duration::from_secs(1);
         assert_eq!(claim.hear(&rival, now), [Order::GiveUp]);
         assert!(taken(&settle(&mut claim, &mut now).0).is_some_and(|other| other != address));
@@ -281,9 +285,9 @@ mod tests {
         claim.make(now);
         let mut sent = 0;
         while now < began + Duration::from_secs(600) {
-            now = claim.wake_at().expect("it goes on");
+            now = claim.wake_at().expect("a timer is pending");
             for order in claim.tick(now) {
-                let Order::Send(probe) = order else { panic!("it holds nothing") };
+                let Order::Send(probe) = order else { panic!("expected a probe") };
                 sent += 1;
                 claim.hear(&Arp::announcement(OTHER, probe.target_address), now);
             }
@@ -298,7 +302,7 @@ mod tests {
         claim.plugged_in(now);
         assert!(!claim.is_made());
         claim.make(now);
-        let address = taken(&settle(&mut claim, &mut now).0).expect("it holds");
+        let address = taken(&settle(&mut claim, &mut now).0).expect("the address is held");
         claim.plugged_in(now);
         let announcement = Order::Send(Arp::announcement(ME, address));
         assert_eq!(settle(&mut claim, &mut now).0, [announcement, announcement]);

@@ -19,7 +19,7 @@ pub(crate) const RESOLVER: (Ipv4Addr, u16) = (Ipv4Addr::new(169, 254, 1, 1), 745
 /// its own server on all addresses. It is routed to the node and translated there.
 pub const RESOLVER_INSIDE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 /// The source addresses of a gated container's connections to itself through its service. No
-/// interface has them, which tells these connections from the node's.
+/// interface has them, which distinguishes these connections from the node's.
 pub(crate) const HAIRPIN: (Ipv4Addr, Ipv6Addr) =
     (Ipv4Addr::new(169, 254, 0, 2), Ipv6Addr::new(0xfd62, 0x7261, 0x6d62, 0x6c65, 0, 0, 1, 0));
 /// Bytes that the tunnel adds to a packet.
@@ -35,28 +35,28 @@ pub type LinkedContainers = Arc<LinkMap>;
 /// A container that has a link.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkedContainer {
-    /// Its network attachments, with the ingress network last.
+    /// The container's network attachments, with the ingress network last.
     pub places: Vec<Attachment>,
-    /// Its macvlan and ipvlan attachments.
+    /// The container's macvlan and ipvlan attachments.
     pub home_places: Vec<HomePlace>,
-    /// Its upstream DNS servers. If empty, the node's are used.
+    /// The container's upstream DNS servers. If empty, the node's are used.
     pub resolvers: Vec<IpAddr>,
-    /// Its node-local networks, with its names on each.
+    /// The container's node-local networks, with its names on each.
     pub own_networks: BTreeMap<NetworkId, BoardNetwork>,
-    /// Its `--link` entries on those networks, as (alias, target name).
+    /// The container's `--link` entries on those networks, as (alias, target name).
     pub links: Vec<(String, String)>,
-    /// Its published ports on this node.
+    /// The container's published ports on this node.
     pub ports: Vec<BoardPort>,
     /// The requested MAC address.
     #[serde(default)]
     pub asked_hardware: Option<[u8; 6]>,
-    /// Its cluster record, if it is a standalone container on overlay networks.
+    /// The container's cluster record, if it is a standalone container on overlay networks.
     #[serde(default)]
     pub guest: Option<Guest>,
     /// Additional link-local addresses, which are not routed.
     #[serde(default)]
     pub link_local_ips: Vec<IpAddr>,
-    /// Its only clients, if it is closed to others.
+    /// The container's only clients, if it is closed to others.
     #[serde(skip)]
     pub gate: Option<Gate>,
     /// Set for a task that follows Compose.
@@ -92,7 +92,7 @@ impl LinkedContainer {
 /// A container's view of a node-local network.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BoardNetwork {
-    /// Its name.
+    /// The network's name.
     pub name: String,
     /// The node's addresses there.
     pub gateways: Vec<IpAddr>,

@@ -134,8 +134,8 @@ async fn changed(maps: &mut watch::Receiver<Arc<NetworkMap>>) {
     }
 }
 
-/// Binds the group address, so only on-link senders are heard and the host's other responders keep
-/// their unicast traffic.
+/// Binds the group address, so only on-link packets are received and the host's other responders
+/// keep their unicast traffic.
 fn open(interface: Ipv4Addr) -> io::Result<UdpSocket> {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
     socket.set_reuse_address(true)?;

@@ -54,15 +54,16 @@ pub type Askers = BTreeMap<IpAddr, Asker>;
 pub struct Asker {
     /// The container's ID.
     pub container: ContainerId,
-    /// Its networks. If a name exists on several, the first wins.
+    /// The container's networks. If a name exists on several, the first wins.
     pub networks: Vec<NetworkId>,
-    /// Its upstream resolvers; empty uses the node's.
+    /// The container's upstream resolvers; empty uses the node's.
     pub resolvers: Vec<SocketAddr>,
-    /// Whether it has egress. Without it, queries are not forwarded, because they could leak data.
+    /// Whether the container has egress. Without it, queries are not forwarded, because they could
+    /// leak data.
     pub has_way_out: bool,
     /// The names on this node's local networks.
     pub own_names: Arc<OwnNames>,
-    /// Its links, as pairs of alias and target name.
+    /// The container's links, as pairs of alias and target name.
     pub links: Vec<(String, String)>,
 }
 
@@ -125,7 +126,7 @@ impl NameServer {
         Ok(Self { datagrams, connections, address })
     }
 
-    /// Where it listens.
+    /// The listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -159,7 +160,7 @@ async fn answer_datagrams(socket: Arc<UdpSocket>, sources: Sources) -> Infallibl
                 };
                 match sources.decide(&bytes[..length], from.ip(), Transport::Udp) {
                     None => {}
-                    // An answer that cannot be sent at once is lost, as datagrams may be.
+                    // A response that cannot be sent immediately is dropped, which UDP permits.
                     Some(Step::Answer(answer)) => drop(socket.try_send_to(&answer, from)),
                     Some(Step::Relay(relay)) => {
                         let Some(place) = sources.places.take(Some(relay.asker.container)) else {
@@ -247,7 +248,8 @@ impl Sources {
         Some(Step::Relay(Relay { query, asker, is_certain }))
     }
 
-    /// Queries the resolvers. For a `.local` name, the first of them and mDNS to know it answers.
+    /// Queries the resolvers. For a `.local` name, also queries mDNS and uses the first response
+    /// that resolves it.
     async fn look_up(
         &self,
         query: &Query,

@@ -147,7 +147,7 @@ mod tests {
         let packet = |message: &[u8]| [&[0x45; 1][..], &[0; 19], message].concat();
         assert!(is_answer(&packet(&[0, 0, 0, 0, 0x1d, 0x1f, 0, 0])));
         assert!(!is_answer(&packet(&QUESTION)), "a question");
-        assert!(!is_answer(&packet(&[0, 0, 0, 0, 1, 2, 0, 0])), "somebody else's");
+        assert!(!is_answer(&packet(&[0, 0, 0, 0, 1, 2, 0, 0])), "another program's reply");
         assert!(!is_answer(&[]) && !is_answer(&[0x4f; 7]));
     }
 
@@ -160,6 +160,9 @@ mod tests {
             assert!((0..300).all(|_| hearing.ask(&boards) == [id].into()));
             hearing.hear(ip);
         }
-        assert!((0..9).all(|_| hearing.ask(&BTreeMap::new()).is_empty()), "nobody waits for it");
+        assert!(
+            (0..9).all(|_| hearing.ask(&BTreeMap::new()).is_empty()),
+            "the node is no longer monitored"
+        );
     }
 }

@@ -362,8 +362,8 @@ impl Uplink {
                 reports.push((link, report));
             }
         }
-        // The interface with the gateway comes first: its resolvers and its addresses are those
-        // that work.
+        // The interface with the gateway comes first, because its resolvers and addresses are the
+        // usable ones.
         reports.sort_by_key(|(_, report)| report.gateway.is_none());
         for (link, report) in reports {
             let addresses = self.kernel.addresses(link.index).await?;

@@ -30,7 +30,7 @@ use process::{Paths, Supplicant};
 
 /// How long a connection may be missing before that is reported: a full scan and a handshake.
 const GRACE_PERIOD: Duration = Duration::from_secs(15);
-/// Between two status requests, unless an event arrives earlier.
+/// The interval between status requests, unless an event arrives earlier.
 const CONNECTED_INTERVAL: Duration = Duration::from_secs(30);
 const DISCONNECTED_INTERVAL: Duration = Duration::from_secs(3);
 /// A dying process closes its sockets before its exit can be observed.
@@ -147,7 +147,7 @@ impl Station {
     }
 }
 
-/// A dozing adapter delays heartbeats and misses multicast.
+/// An adapter in power-saving mode delays heartbeats and misses multicast.
 async fn disable_power_saving(interface: &str) -> Result<(), nlink::netlink::Error> {
     let connection = Connection::<Nl80211>::new_async().await?;
     match connection.set_power_save(interface, false).await {

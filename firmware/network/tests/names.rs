@@ -1,7 +1,7 @@
 //! Tests of the containers' DNS server over real sockets. Loopback addresses stand in for
 //! containers, and a stub for the upstream resolver.
 
-#![expect(clippy::tests_outside_test_module, reason = "this file is nothing but tests")]
+#![expect(clippy::tests_outside_test_module, reason = "this file contains only tests")]
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -61,7 +61,7 @@ struct Board {
 impl Board {
     /// Starts a node with `resolvers` in its `resolv.conf`. One container uses `own` instead.
     async fn start(resolvers: &[SocketAddr], own: &[SocketAddr]) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let resolv_conf = folder.path().join("resolv.conf");
         let mut file = std::fs::File::create(&resolv_conf).expect("a file");
         for resolver in resolvers {
@@ -102,7 +102,7 @@ impl Board {
                     socket.connect(self.server).await.expect("it is connected");
                     socket.send(query.as_slice()).await.expect("it is sent");
                     let mut bytes = vec![0; 65_535];
-                    let length = socket.recv(&mut bytes).await.expect("an answer");
+                    let length = socket.recv(&mut bytes).await.expect("a response");
                     bytes[..length].to_vec()
                 }
                 By::Stream => {
@@ -110,16 +110,16 @@ impl Board {
                     socket.bind((from, 0).into()).expect("an address");
                     let mut stream = socket.connect(self.server).await.expect("a connection");
                     write(&mut stream, query.as_slice()).await;
-                    read(&mut stream).await.expect("an answer")
+                    read(&mut stream).await.expect("a response")
                 }
             }
         };
-        let bytes = timeout(PATIENCE, asking).await.expect("an answer in time");
+        let bytes = timeout(PATIENCE, asking).await.expect("a response in time");
         let answer = Message::from_octets(bytes).expect("a message");
-        assert!(answer.is_answer(&query), "{name}: the answer to something else");
+        assert!(answer.is_answer(&query), "{name}: mismatched response");
         let asked = query.sole_question().expect("a question").qname().to_string();
         let answered = answer.sole_question().expect("a question").qname().to_string();
-        assert_eq!(answered, asked, "the letters are kept");
+        assert_eq!(answered, asked, "case is preserved");
         answer
     }
 }
@@ -164,7 +164,7 @@ fn query(name: &str) -> Message<Vec<u8>> {
     builder.header_mut().set_id(4_242);
     let mut builder = builder.question();
     let name: Name<Vec<u8>> = name.parse().expect("a name");
-    builder.push((name, Rtype::A)).expect("there is room");
+    builder.push((name, Rtype::A)).expect("capacity remains");
     builder.into_message()
 }
 
@@ -180,7 +180,7 @@ async fn read(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
 }
 
 async fn write(stream: &mut TcpStream, message: &[u8]) {
-    stream.write_u16(message.len().try_into().expect("it is short")).await.expect("it is sent");
+    stream.write_u16(message.len().try_into().expect("the length fits")).await.expect("it is sent");
     stream.write_all(message).await.expect("it is sent");
 }
 
@@ -224,11 +224,12 @@ fn resolve(query: &[u8], ip: [u8; 4], by: By) -> Vec<u8> {
     let name = query.sole_question().expect("a question").into_qname();
     let is_known = name.to_string() == "known.example";
     let code = if is_known { Rcode::NOERROR } else { Rcode::NXDOMAIN };
-    let mut answer = MessageBuilder::new_vec().start_answer(&query, code).expect("there is room");
+    let mut answer =
+        MessageBuilder::new_vec().start_answer(&query, code).expect("capacity remains");
     answer.header_mut().set_tc(by == By::Datagram);
     for _ in 0..if by == By::Datagram { 1 } else { 2 } {
         if is_known {
-            answer.push((&name, Ttl::ZERO, A::new(ip.into()))).expect("there is room");
+            answer.push((&name, Ttl::ZERO, A::new(ip.into()))).expect("capacity remains");
         }
     }
     answer.finish()
@@ -301,7 +302,7 @@ async fn queries_of_a_container_without_egress_are_not_forwarded() {
         let failed = board.ask(SHUT_IN, by, "known.example").await;
         assert_eq!((failed.header().rcode(), addresses(&failed).len()), (Rcode::SERVFAIL, 0));
         let known = board.ask(CONTAINER, by, "known.example").await;
-        assert_eq!(known.header().rcode(), Rcode::NOERROR, "another one may ask");
+        assert_eq!(known.header().rcode(), Rcode::NOERROR, "other containers are unaffected");
     }
 }
 
@@ -336,5 +337,5 @@ async fn no_name_is_denied_before_the_first_map() {
     let web = board.ask(CONTAINER, By::Datagram, "web").await;
     assert_eq!(web.header().rcode(), Rcode::SERVFAIL);
     let known = board.ask(CONTAINER, By::Datagram, "known.example").await;
-    assert_eq!(known.header().rcode(), Rcode::NOERROR, "the world is there all the same");
+    assert_eq!(known.header().rcode(), Rcode::NOERROR, "external names still resolve");
 }

@@ -1,6 +1,6 @@
-//! The segment on a real kernel. Needs root, as it makes network namespaces.
+//! The segment on a real kernel. Needs root, because it creates network namespaces.
 
-#![expect(clippy::tests_outside_test_module, reason = "this file is nothing but tests")]
+#![expect(clippy::tests_outside_test_module, reason = "this file contains only tests")]
 
 use std::{net::Ipv4Addr, process::Command};
 
@@ -12,30 +12,30 @@ fn ping(segment: &Segment, from: u8, to: u8) -> bool {
     let mut ping = Command::new("ping");
     ping.args(["-c1", "-W1", "-q"]).arg(segment.address(to).to_string());
     ping.stdout(std::process::Stdio::null());
-    segment.spawn(from, ping).expect("ping starts").wait().expect("ping ends").success()
+    segment.spawn(from, ping).expect("ping starts").wait().expect("ping exits").success()
 }
 
 #[tokio::test]
-async fn a_pulled_cable_cuts_a_node_off_and_a_plugged_one_brings_it_back() {
-    let folder = tempfile::tempdir().expect("a folder");
+async fn a_node_is_unreachable_only_while_its_cable_is_pulled() {
+    let folder = tempfile::tempdir().expect("a directory");
     let segment = Segment::new(&folder.path().join("net"), NETWORK);
-    segment.create().await.expect("root may make network namespaces; run this test as root");
+    segment.create().await.expect("creating network namespaces requires root");
     for number in 1..=3 {
-        segment.attach(number).await.expect("a board hangs on the switch");
+        segment.attach(number).await.expect("the node is attached to the switch");
     }
-    assert!(ping(&segment, 1, 2) && ping(&segment, 3, 2), "boards reach each other");
+    assert!(ping(&segment, 1, 2) && ping(&segment, 3, 2), "nodes reach each other");
 
     segment.set_cable(2, false).await.expect("a cable is pulled");
     assert!(!segment.is_plugged_in(2).await.expect("the switch answers"));
-    assert!(!ping(&segment, 1, 2), "a board without its cable cannot be reached");
+    assert!(!ping(&segment, 1, 2), "a node without its cable cannot be reached");
     assert!(ping(&segment, 1, 3), "the others are not touched");
 
     segment.set_cable(2, true).await.expect("a cable is plugged in");
     assert!(segment.is_plugged_in(2).await.expect("the switch answers"));
     // A failed ARP resolution is retried about once a second.
-    assert!((0..10).any(|_| ping(&segment, 1, 2)), "the board is back");
+    assert!((0..10).any(|_| ping(&segment, 1, 2)), "the node is back");
 
     segment.remove().expect("the segment is removed");
     assert!(!folder.path().join("net").exists(), "nothing is left");
-    segment.remove().expect("removing twice is no error");
+    segment.remove().expect("removal is idempotent");
 }

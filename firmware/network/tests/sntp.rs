@@ -1,6 +1,6 @@
 //! Tests over real sockets against correct, faulty and unresponsive time servers.
 
-#![expect(clippy::tests_outside_test_module, reason = "this file is nothing but tests")]
+#![expect(clippy::tests_outside_test_module, reason = "this file contains only tests")]
 
 use std::{
     net::UdpSocket,
@@ -68,7 +68,7 @@ async fn invalid_servers_are_ignored() {
         "127.0.0.1:1".to_owned(),
         sound(3),
     ];
-    let sample = sntp::ask(&insane).await.expect("one is sane");
+    let sample = sntp::ask(&insane).await.expect("one server is valid");
     assert!((2_500_000_000..3_500_000_000).contains(&sample.ahead_ns), "{sample:?}");
 }
 

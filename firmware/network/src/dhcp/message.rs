@@ -1,10 +1,10 @@
 //! DHCP messages (RFC 2131) and the options that Bramble uses.
 //!
-//! Why not the crate `dhcproto` (0.15, MIT)? It would add 30 crates to the firmware, Unicode's
-//! tables among them, to read and write a dozen options. And it understands less: it ignores all
-//! that follows one malformed option, cuts options that continue in the header's `sname` and `file`
-//! fields at their first zero byte, and joins the parts of a split option only when they are
-//! neighbours.
+//! The `dhcproto` crate (0.15, MIT) is not used. It would add 30 crates to the firmware, including
+//! Unicode tables, to read and write a dozen options. Its parser is also less complete: it ignores
+//! everything after a malformed option, truncates options that continue in the header's `sname` and
+//! `file` fields at their first zero byte, and joins the parts of a split option only when they are
+//! adjacent.
 
 use std::net::Ipv4Addr;
 
@@ -238,7 +238,7 @@ pub(crate) fn is_of_a_host(address: &Ipv4Addr) -> bool {
     first != 0 && first < 224 && !address.is_loopback()
 }
 
-/// Routes as RFC 3442 packs them: only the bytes of a destination that its prefix covers.
+/// Parses RFC 3442 routes, which include only the destination bytes that the prefix covers.
 fn routes(mut bytes: &[u8]) -> Vec<(Ipv4Addr, u8, Ipv4Addr)> {
     let mut routes = Vec::new();
     while let [prefix @ 0..=32, rest @ ..] = bytes {

@@ -13,7 +13,7 @@ use crate::{
 pub enum Traffic {
     /// From containers to the LAN and to each other.
     Containers,
-    /// From the LAN to published ports: all of them, or those that lead to one container port.
+    /// From the LAN to published ports: all of them, or those that map to one container port.
     Published(Option<(PortProtocol, u16)>),
     /// From containers to the node's DNS server.
     Dns,
@@ -24,11 +24,11 @@ pub enum Traffic {
 /// Traffic that the host's firewall drops.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Block {
-    /// Its kind.
+    /// The kind of traffic.
     pub traffic: Traffic,
-    /// False if the result depends on more, such as the client's address.
+    /// False if the result depends on other factors, such as the client's address.
     pub is_certain: bool,
-    /// Where it is dropped, and the commands that allow it.
+    /// Where the traffic is dropped, and the commands that allow it.
     pub text: String,
 }
 

@@ -25,7 +25,7 @@ const CONFLICT_INTERVAL: Duration = Duration::from_secs(10);
 /// Messages to send, with their destinations.
 pub(super) type Datagrams = Vec<(SocketAddrV4, Vec<u8>)>;
 
-/// What to announce.
+/// The names and addresses to announce.
 #[derive(Debug, Clone)]
 pub(super) struct Zone {
     pub(super) names: BTreeSet<String>,

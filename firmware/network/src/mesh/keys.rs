@@ -123,6 +123,6 @@ mod tests {
         assert_eq!(keys.private([3; 32]), Some([103; 32]));
         assert_eq!(keys.private([2; 32]), Some([102; 32]));
         assert_eq!(keys.private([1; 32]), None);
-        assert!(!format!("{keys:?}").contains("10"), "nothing private is shown");
+        assert!(!format!("{keys:?}").contains("10"), "private keys are redacted");
     }
 }

@@ -80,9 +80,9 @@ pub(super) struct Peer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Board {
     pub(super) number: u16,
-    /// Its address on the ingress network.
+    /// The node's address on the ingress network.
     pub(super) ip: Ipv4Addr,
-    /// Its LAN address.
+    /// The node's LAN address.
     pub(super) underlay: IpAddr,
 }
 
@@ -93,7 +93,7 @@ pub(super) enum Entrance {
     Bound(PortProtocol, u16, IpAddr),
     /// An ingress or host-mode port on all IPv4 addresses.
     Port(PortProtocol, u16),
-    /// The same on all IPv6 addresses.
+    /// An ingress or host-mode port on all IPv6 addresses.
     Port6(PortProtocol, u16),
     /// A service's virtual IP, for clients in the given subnet.
     Virtual(IpAddr, Subnet),
@@ -123,7 +123,7 @@ impl Board {
     const ALONE: Self =
         Self { number: 0, ip: RESOLVER.0, underlay: IpAddr::V4(Ipv4Addr::UNSPECIFIED) };
 
-    /// Its end of the tunnel for IPv6.
+    /// The node's end of the tunnel for IPv6.
     pub(super) fn link_local(self) -> Ipv6Addr {
         Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0x62, self.number)
     }

@@ -136,7 +136,7 @@ fn compose_replica(name: &str, network: NetworkId, map: &NetworkMap) -> Option<V
     named.find_map(|(id, _)| task_addresses(map.services.get(id)?, slot, network, map))
 }
 
-/// Whether a service name or alias leads to any replica but this one.
+/// Whether a service name or alias resolves to any replica but this one.
 pub(super) fn is_shared(
     name: &str,
     network: NetworkId,

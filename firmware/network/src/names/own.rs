@@ -18,7 +18,7 @@ use crate::linked::{Identity, LinkMap};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OwnNames {
     networks: BTreeMap<NetworkId, Network>,
-    /// Each with its addresses on the primary network.
+    /// Each Compose task's identity, with its addresses on the primary network.
     identities: BTreeMap<ContainerId, (Identity, Vec<IpAddr>)>,
 }
 
@@ -162,8 +162,8 @@ mod tests {
         assert_eq!(ask("WEB.net1", 1), Some(Answer::Known(vec![ip(1, 2), ip(1, 3)])));
         assert_eq!(ask("shop-web-2", 1), Some(Answer::Known(vec![ip(1, 3)])));
         assert_eq!(ask("redis", 1), None);
-        assert_eq!(ask("old", 9), None, "there are no names there");
-        assert_eq!(ask("db", 9), Some(Answer::Known(vec![ip(9, 2)])), "but for a link");
+        assert_eq!(ask("old", 9), None, "names do not resolve on this network");
+        assert_eq!(ask("db", 9), Some(Answer::Known(vec![ip(9, 2)])), "links still resolve");
         let name = Record::Name("redis.net2".to_owned());
         assert_eq!(ask("2.2.18.172.in-addr.arpa", 2), Some(Answer::Known(vec![name])));
         assert_eq!(ask("9.2.18.172.in-addr.arpa", 2), Some(Answer::Nobody));

@@ -69,7 +69,7 @@ mod tests {
         assert!(places.take(container(2)).is_some() && places.take(None).is_some());
         drop(greedy);
         assert!(places.take(container(1)).is_some());
-        assert!(places.taken().is_empty(), "nothing is kept of those that are gone");
+        assert!(places.taken().is_empty(), "released permits leave no entries");
     }
 
     #[test]

@@ -68,7 +68,7 @@ enum State {
     Holding { announced: Option<Instant>, rival: Option<Other> },
 }
 
-/// Another machine that has the address.
+/// Another device that has the address.
 #[derive(Debug, Clone, Copy)]
 struct Other {
     hardware: HardwareAddress,
@@ -91,8 +91,8 @@ impl Other {
 }
 
 impl Claim {
-    /// A claim to an address by the interface with this hardware address. `is_held` says whether
-    /// the kernel has it already.
+    /// A claim to an address by the interface with this hardware address. `is_held` is true if the
+    /// address is already assigned.
     pub(super) fn new(
         address: Ipv4Addr,
         hardware: HardwareAddress,

@@ -5,14 +5,14 @@ use std::time::{Duration, SystemTime};
 use super::vote::Sample;
 
 const SIZE: usize = 48;
-/// Version 4, client.
+/// The first byte of a request: version 4, client mode.
 const QUESTION: u8 = 4 << 3 | 3;
 const MODE_SERVER: u8 = 4;
 const UNSYNCHRONIZED: u8 = 3;
 const STRATUM_MAX: u8 = 15;
 /// Maximum root distance of a usable server.
 const ERROR_MAX: Duration = Duration::from_secs(2);
-/// From 1900 to 1970.
+/// Seconds from the NTP epoch (1900) to the Unix epoch (1970).
 const EPOCH_OFFSET_S: u64 = 2_208_988_800;
 const ERA_S: u64 = 1 << 32;
 /// The plausible range of server times: 2025 to 2100.
@@ -134,14 +134,14 @@ mod tests {
     use super::{AnswerError, read, request};
 
     const NONCE: [u8; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
-    /// 2026-11-26 00:00:00 since 1900.
+    /// 2026-11-26 00:00:00, in seconds since 1900.
     const NOW_S: u32 = 4_004_640_000;
 
     fn sent_at() -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_secs(u64::from(NOW_S) - 2_208_988_800)
     }
 
-    /// The answer of a good server whose clock is three seconds ahead.
+    /// A valid response from a server whose clock is three seconds ahead.
     fn answer() -> [u8; 48] {
         let mut bytes = [0; 48];
         bytes[..4].copy_from_slice(&[4 << 3 | 4, 2, 6, 0xec]);
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn a_valid_response_gives_the_clock_offset() {
-        let sample = judge(&answer()).expect("it is good");
+        let sample = judge(&answer()).expect("a valid response");
         assert_eq!(sample.ahead_ns, 2_990_000_000);
         assert_eq!(sample.error, Duration::from_millis(10));
         assert_eq!(request(NONCE)[40..], NONCE);
@@ -168,10 +168,10 @@ mod tests {
         let with = |change: &dyn Fn(&mut [u8; 48])| {
             let mut bytes = answer();
             change(&mut bytes);
-            judge(&bytes).expect_err("it is insane")
+            judge(&bytes).expect_err("an invalid response")
         };
         assert_eq!(with(&|bytes| bytes[0] = 4 << 3 | 3), AnswerError::Foreign);
-        assert_eq!(with(&|bytes| bytes[31] ^= 1), AnswerError::Foreign, "another's nonce");
+        assert_eq!(with(&|bytes| bytes[31] ^= 1), AnswerError::Foreign, "wrong nonce");
         assert_eq!(judge(&answer()[..47]), Err(AnswerError::Foreign));
         let unwelcome = with(&|bytes| {
             bytes[1] = 0;
@@ -200,7 +200,7 @@ mod tests {
         // Ten seconds after the counter's overflow, on 7 February 2036.
         bytes[32..36].copy_from_slice(&10_u32.to_be_bytes());
         bytes[40..44].copy_from_slice(&10_u32.to_be_bytes());
-        let sample = judge(&bytes).expect("it is good");
+        let sample = judge(&bytes).expect("a valid response");
         let years = sample.ahead_ns / 1_000_000_000 / 86_400 / 365;
         assert_eq!(years, 9);
     }

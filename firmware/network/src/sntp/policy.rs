@@ -6,9 +6,9 @@ use super::{AskError, Sample};
 
 /// The largest offset that causes no step. Leaders and certificates tolerate it.
 const TOLERATED_NS: u128 = 500_000_000;
-/// The first pause after a failure; it doubles with each.
+/// The initial retry delay. It doubles with each failure.
 const FAILED_PAUSE: Duration = Duration::from_secs(5);
-/// The longest pause after failures.
+/// The maximum retry delay.
 const FAILED_PAUSE_MAX: Duration = Duration::from_secs(900);
 /// Poll intervals in seconds after each success. The last repeats, because a crystal drifts by a
 /// few seconds a day.
@@ -21,7 +21,7 @@ pub(super) const UNWELCOME_PAUSE: Duration = Duration::from_secs(3600);
 pub struct Verdict {
     /// Whether to step the clock.
     pub is_step: bool,
-    /// How long to wait before asking again.
+    /// The delay before the next poll.
     pub pause: Duration,
 }
 
@@ -87,7 +87,7 @@ mod tests {
         let pauses: Vec<u64> = (0..10).map(|_| policy.judge(&silent()).pause.as_secs()).collect();
         assert_eq!(pauses, [5, 10, 20, 40, 80, 160, 320, 640, 900, 900]);
         policy.judge(&off_by(0));
-        assert_eq!(policy.judge(&silent()), verdict(false, 5), "after an answer they count anew");
+        assert_eq!(policy.judge(&silent()), verdict(false, 5), "a response resets the backoff");
     }
 
     #[test]

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-/// Two servers agree if they differ by no more than their errors and this.
+/// Two servers agree if they differ by no more than their error bounds plus this tolerance.
 const TOLERANCE: Duration = Duration::from_millis(100);
 
 /// A measured clock offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sample {
-    /// How far the server is ahead of us; negative if we are ahead of it.
+    /// The server's offset from the local clock; positive if the server is ahead.
     pub ahead_ns: i128,
     /// The error bound.
     pub error: Duration,
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn two_conflicting_samples_are_both_rejected() {
-        let refused = agree(&[sample(0), sample(9000)]).expect_err("they contradict each other");
+        let refused = agree(&[sample(0), sample(9000)]).expect_err("the samples conflict");
         assert_eq!(
             refused.to_string(),
             "the time servers contradict each other: only 1 of 2 agree"

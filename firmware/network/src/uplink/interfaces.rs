@@ -113,7 +113,7 @@ mod tests {
         settings.interface = Some("eth1".to_owned());
         assert_eq!(choose(&settings).wired, [5]);
         settings.interface = Some("bramble0".to_owned());
-        assert_eq!(choose(&settings).wired, [4], "whoever names an interface means it");
+        assert_eq!(choose(&settings).wired, [4], "a named interface is always used");
     }
 
     #[test]

@@ -234,8 +234,8 @@ pub(crate) fn is_global(address: &Ipv6Addr) -> bool {
     !address.is_unicast_link_local() && !address.is_loopback()
 }
 
-/// All routes that Bramble makes are marked as DHCP's, so that they are found again and no other
-/// route is touched.
+/// Bramble's routes have the protocol `dhcp`, so that it can identify them and leave other routes
+/// alone.
 fn route_config(index: u32, route: &KernelRoute, is_on_link: bool) -> Ipv4Route {
     let config = Ipv4Route::new(route.destination, route.prefix)
         .gateway(route.router)

@@ -42,7 +42,7 @@ const NOTHING_DUE: Duration = Duration::from_secs(3600);
 /// Why a port ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PortError {
-    /// No socket for DHCP or ARP.
+    /// A DHCP or ARP socket could not be opened.
     #[error("cannot open the {protocol} socket of {interface}")]
     Socket {
         /// DHCP or ARP.

@@ -61,9 +61,9 @@ pub enum Method {
 /// A wireless network.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Wifi {
-    /// Its name.
+    /// The network's name.
     pub ssid: String,
-    /// Its passphrase, or its key in 64 hexadecimal digits. `None` for an open network.
+    /// The passphrase, or the key as 64 hexadecimal digits. `None` for an open network.
     pub passphrase: Option<String>,
     /// The two-letter regulatory domain.
     pub country: Option<String>,
@@ -84,9 +84,9 @@ impl std::fmt::Debug for Wifi {
 /// A node's network status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Status {
-    /// The interface that leads to the gateway, else the first with an address.
+    /// The interface with the default gateway, or else the first that has an address.
     pub interface: Option<String>,
-    /// Its addresses: those of interfaces with a carrier, the gateway's first.
+    /// The addresses of interfaces with a carrier, starting with the gateway's interface.
     pub addresses: Vec<Address>,
     /// The default gateway.
     pub gateway: Option<Ipv4Addr>,
@@ -101,17 +101,17 @@ pub struct Status {
 /// An address of the node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
-    /// The interface it belongs to.
+    /// The interface name.
     pub interface: String,
     /// The address.
     pub address: IpAddr,
     /// The prefix length.
     pub prefix: u8,
-    /// Where it came from.
+    /// How the address was assigned.
     pub origin: Origin,
 }
 
-/// Where an address came from.
+/// How an address was assigned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
     /// The node's configuration.

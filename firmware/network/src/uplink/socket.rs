@@ -96,7 +96,7 @@ fn register(socket: Socket) -> io::Result<AsyncFd<Socket>> {
 }
 
 /// The link-layer socket address for ARP.
-#[expect(unsafe_code, reason = "no crate at hand makes a packet socket's address from its parts")]
+#[expect(unsafe_code, reason = "no dependency can construct a packet socket address")]
 fn address(index: u32, hardware: HardwareAddress) -> io::Result<SockAddr> {
     let [a, b, c, d, e, f] = hardware;
     let family = u16::try_from(libc::AF_PACKET).map_err(io::Error::other)?;

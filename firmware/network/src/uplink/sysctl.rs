@@ -5,7 +5,7 @@ use std::{io, path::Path};
 /// Settings below `/proc/sys/net`, with the interface's name for `*`.
 const SETTINGS: &[(&str, &str)] = &[
     ("ipv6/conf/*/disable_ipv6", "0"),
-    // 2: also while the node forwards, as it does for containers.
+    // 2 accepts router advertisements even with forwarding on, which containers need.
     ("ipv6/conf/*/accept_ra", "2"),
     ("ipv6/conf/*/autoconf", "1"),
     // Reverse path filtering would drop DHCP replies while the interface has no address.

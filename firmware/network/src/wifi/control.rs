@@ -11,8 +11,8 @@ use tokio::{
 
 use super::diagnosis::Failure;
 
-/// For the socket to appear, and for each reply. Some driver calls block the supplicant for
-/// seconds.
+/// The timeout for the socket to appear, and for each reply. Some driver calls block the supplicant
+/// for seconds.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
 const DATAGRAM_MAX: usize = 4096;

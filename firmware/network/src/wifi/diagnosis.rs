@@ -7,7 +7,7 @@ use crate::uplink::Wifi;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Failure {
     WrongPassword,
-    /// With a status code of IEEE 802.11.
+    /// The attempt was rejected with this IEEE 802.11 status code.
     Rejected(u16),
 }
 

@@ -68,7 +68,7 @@ mod tests {
         assert_eq!(key("ThisIsAPassword", "ThisIsASSID"), second);
         let third = "becb93866bb8c3832cb777c2f559807c8c59afcb6eae734885001300a981cc62";
         assert_eq!(key(&"a".repeat(32), &"Z".repeat(32)), third);
-        assert_eq!(key(third, "whatever"), third, "a key is one already");
+        assert_eq!(key(third, "whatever"), third, "a derived key is used unchanged");
     }
 
     #[test]

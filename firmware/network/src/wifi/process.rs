@@ -24,7 +24,7 @@ use tokio::{
     time::timeout,
 };
 
-/// Between `SIGTERM` and `SIGKILL`.
+/// The delay between `SIGTERM` and `SIGKILL`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The output file is in memory, and is emptied at this size.
 const OUTPUT_MAX: u64 = 16 << 10;

@@ -1,6 +1,6 @@
-//! The mesh on a real kernel. Needs root, as it makes network namespaces.
+//! The mesh on a real kernel. Needs root, because it creates network namespaces.
 
-#![expect(clippy::tests_outside_test_module, reason = "this file is nothing but tests")]
+#![expect(clippy::tests_outside_test_module, reason = "this file contains only tests")]
 
 mod first_rules;
 mod world;
@@ -37,12 +37,12 @@ async fn a_published_port_answers_on_every_node_and_sees_its_client() {
     for is_udp in [false, true] {
         for board in 1..=3 {
             let ask = || ask(world.board(CLIENT), world.home(board), 8080, is_udp);
-            eventually("both tasks answer by every board", || answering(ask) == [1, 2].into());
+            eventually("both tasks respond through every node", || answering(ask) == [1, 2].into());
             let seen: BTreeSet<_> = (0..20).map(|_| ask().map(|(_, seen)| seen)).collect();
-            assert_eq!(seen, [Some(client.clone())].into(), "board {board}, udp: {is_udp}");
+            assert_eq!(seen, [Some(client.clone())].into(), "node {board}, udp: {is_udp}");
         }
     }
-    // On the node itself, by any of its addresses, and from a container.
+    // Connect from the node itself, at each of its addresses, and from a container.
     for (from, ip) in [
         (world.board(1), world.home(1)),
         (world.board(3), IpAddr::from([127, 0, 0, 1])),
@@ -69,7 +69,7 @@ async fn containers_reach_their_network_and_the_outside_but_no_other_network() {
     assert_eq!(seen(two, ip(BACK, one)), Some((1, ip(BACK, two).to_string())));
     for from in [one, two] {
         let all = answering(|| seen(from, virtual_address(BACK)));
-        assert_eq!(all, [1, 2].into(), "by the virtual address, itself included");
+        assert_eq!(all, [1, 2].into(), "through the virtual IP, including hairpin");
     }
     for (from, to) in [
         (other, ip(BACK, one)),
@@ -87,7 +87,7 @@ async fn containers_reach_their_network_and_the_outside_but_no_other_network() {
     let mut command = std::process::Command::new("ip");
     command.args(route).arg(world.home(1).to_string());
     let added = nlink::netlink::namespace::spawn_path(world.board(CLIENT), command);
-    assert!(added.expect("ip starts").wait().expect("it ends").success());
+    assert!(added.expect("ip starts").wait().expect("the command exits").success());
     assert_eq!(ask(world.board(CLIENT), ip(BACK, one), 80, false), None);
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
 }
@@ -101,7 +101,9 @@ async fn a_macvlan_container_is_a_device_on_the_lan() {
     // A LAN device, another node and its own node all reach it without NAT.
     for from in [CLIENT, 2, 1] {
         let seen = Some((guest.number, world.home(from).to_string()));
-        eventually("it answers in the home", || ask(world.board(from), ip, 80, false) == seen);
+        eventually("the task responds on the LAN", || {
+            ask(world.board(from), ip, 80, false) == seen
+        });
         // Its outbound connections keep their source address too.
         serve(from, world.board(from));
         let seen = Some((from, ip.to_string()));
@@ -112,15 +114,15 @@ async fn a_macvlan_container_is_a_device_on_the_lan() {
     let mut command = std::process::Command::new("ip");
     command.args(["address", "add", &format!("{beyond}/32"), "dev", "lo"]);
     let added = nlink::netlink::namespace::spawn_path(world.board(CLIENT), command);
-    assert!(added.expect("ip starts").wait().expect("it ends").success());
+    assert!(added.expect("ip starts").wait().expect("the command exits").success());
     let seen = Some((CLIENT, ip.to_string()));
     assert_eq!(ask(world.task(guest), beyond, 80, false), seen);
     // Published ports work as usual and preserve the client address.
     let client = world.home(CLIENT).to_string();
     for board in [1, 2] {
         let ask = || ask(world.board(CLIENT), world.home(board), 8080, false);
-        eventually("both tasks answer by every board", || answering(ask) == [2, 5].into());
-        assert!((0..20).all(|_| ask().is_some_and(|(_, seen)| seen == client)), "board {board}");
+        eventually("both tasks respond through every node", || answering(ask) == [2, 5].into());
+        assert!((0..20).all(|_| ask().is_some_and(|(_, seen)| seen == client)), "node {board}");
     }
     // The mesh has no routes for LAN addresses.
     assert!(!world.run(2, "ip", &["route"]).contains(&ip.to_string()));
@@ -131,17 +133,17 @@ async fn a_macvlan_container_is_a_device_on_the_lan() {
 async fn unreachable_nodes_and_removed_tasks_get_no_new_connections() {
     let world = World::new(3, &TASKS).await;
     let ask = || ask(world.board(CLIENT), world.home(3), 8080, false);
-    eventually("both tasks answer", || answering(ask) == [1, 2].into());
+    eventually("both tasks respond", || answering(ask) == [1, 2].into());
     world.set_silent(&[2]);
-    eventually("only the task of the board that is heard answers", || answering(ask) == [1].into());
+    eventually("only the task on the reachable node responds", || answering(ask) == [1].into());
     world.set_silent(&[]);
-    eventually("both answer again", || answering(ask) == [1, 2].into());
+    eventually("both tasks respond again", || answering(ask) == [1, 2].into());
     world.set_tasks(3, &TASKS[1..]);
-    eventually("only the task that is left answers", || answering(ask) == [2].into());
+    eventually("only the remaining task responds", || answering(ask) == [2].into());
     world.set_tasks(3, &[]);
-    eventually("nobody answers", || ask().is_none());
+    eventually("no task responds", || ask().is_none());
     let route = address(INGRESS, TASKS[1].number).ip.to_string();
-    eventually("no way leads to them", || !world.run(3, "ip", &["route"]).contains(&route));
+    eventually("their routes are removed", || !world.run(3, "ip", &["route"]).contains(&route));
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
 }
 
@@ -155,23 +157,23 @@ async fn a_continuous_udp_flow_moves_to_a_live_backend() {
         UdpSocket::bind("0.0.0.0:0").expect("a port is free")
     });
     let socket = open.join().expect("it is open");
-    socket.set_read_timeout(Some(Duration::from_millis(300))).expect("it is a time");
+    socket.set_read_timeout(Some(Duration::from_millis(300))).expect("the timeout is valid");
     let ask = || {
         let mut answer = [0];
         socket.send_to(b"?", to).and_then(|_| socket.recv(&mut answer)).ok()?;
         Some(answer[0] - b'0')
     };
     world.set_silent(&[1]);
-    eventually("the second task answers", || ask() == Some(2));
+    eventually("the second task responds", || ask() == Some(2));
     // After two seconds, conntrack treats the flow as a stream.
     std::thread::sleep(Duration::from_millis(2_200));
     assert_eq!([ask(), ask()], [Some(2); 2]);
     world.set_silent(&[2]);
-    eventually("the first task answers in its place", || ask() == Some(1));
+    eventually("the first task responds instead", || ask() == Some(1));
     world.set_tasks(3, &[]);
-    eventually("nobody answers", || ask().is_none());
+    eventually("no task responds", || ask().is_none());
     world.set_tasks(3, &TASKS);
-    eventually("the task that came answers", || ask() == Some(1));
+    eventually("the new task responds", || ask() == Some(1));
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
 }
 
@@ -179,7 +181,7 @@ async fn a_continuous_udp_flow_moves_to_a_live_backend() {
 async fn flushed_firewall_rules_are_restored() {
     let world = World::new(2, &TASKS).await;
     let ask = || ask(world.board(CLIENT), world.home(1), 8080, false);
-    eventually("both tasks answer", || answering(ask) == [1, 2].into());
+    eventually("both tasks respond", || answering(ask) == [1, 2].into());
     let rules = || world.run(1, "nft", &["--stateless", "list", "ruleset"]);
     let before = rules();
     for flush in [["flush", "ruleset"].as_slice(), &["flush", "table", "inet", "bramble"]] {
@@ -201,27 +203,27 @@ async fn the_floating_ip_fails_over_when_its_holder_is_disconnected() {
     let shared = world.home(50);
     let ask = || ask(world.board(CLIENT), shared, 8080, false);
     world.share(shared);
-    eventually("one board has it", || world.holders().len() == 1);
-    eventually("a published port answers there", || ask().is_some());
+    eventually("one node holds the floating IP", || world.holders().len() == 1);
+    eventually("a published port responds at the floating IP", || ask().is_some());
     let [first] = world.holders()[..] else { panic!("{:?}", world.holders()) };
-    let first = u8::try_from(first).expect("there are few");
+    let first = u8::try_from(first).expect("the number fits");
     let to_client = world.ip(first, &["route", "get", &world.home(CLIENT).to_string()]);
     let own = format!("src {} ", world.home(first));
-    assert!(to_client.contains(&own), "a board speaks by its own address: {to_client}");
+    assert!(to_client.contains(&own), "a node uses its own source address: {to_client}");
 
     world.set_silent(&[first]);
     world.set_cable(first, false).await;
-    eventually("another board answers, where the client asked before", || ask().is_some());
-    eventually("only one has it", || world.holders().len() == 1);
+    eventually("another node responds at the same address", || ask().is_some());
+    eventually("only one node holds the floating IP", || world.holders().len() == 1);
     let second = world.holders();
     assert_ne!(second, [usize::from(first)]);
     world.set_cable(first, true).await;
     world.set_silent(&[]);
-    eventually("the first board is back", || {
+    eventually("the first node is back", || {
         answering(|| self::ask(world.board(CLIENT), world.home(first), 8080, false))
             == [1, 2].into()
     });
-    assert_eq!(world.holders(), second, "it stays where it is");
+    assert_eq!(world.holders(), second, "the floating IP does not fail back");
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
 }
 
@@ -231,9 +233,9 @@ async fn a_floating_ip_conflict_is_reported() {
     let taken = world.home(CLIENT);
     world.share(taken);
     let link = world.ip(CLIENT, &["-o", "link", "show", "eth0"]);
-    let (_, hardware) = link.split_once("link/ether ").expect("it is an Ethernet");
+    let (_, hardware) = link.split_once("link/ether ").expect("an Ethernet interface");
     let hardware = &hardware[..17];
-    eventually("the problem names who has it", || {
+    eventually("the warning names the conflicting device", || {
         let problem = world.problem.borrow().clone().unwrap_or_default();
         problem.contains(&taken.to_string()) && problem.contains(hardware)
     });
@@ -249,9 +251,9 @@ async fn ipv6_behaves_like_ipv4() {
     for is_udp in [false, true] {
         for board in 1..=3 {
             let ask = || ask(world.board(CLIENT), home6(board), 8080, is_udp);
-            eventually("both tasks answer by every board", || answering(ask) == [1, 2].into());
+            eventually("both tasks respond through every node", || answering(ask) == [1, 2].into());
             let is_client = |(_, seen): (u8, String)| seen == client;
-            assert!((0..20).all(|_| ask().is_some_and(is_client)), "board {board}");
+            assert!((0..20).all(|_| ask().is_some_and(is_client)), "node {board}");
         }
     }
     for (from, ip) in [
@@ -264,15 +266,18 @@ async fn ipv6_behaves_like_ipv4() {
         assert_eq!(all, [1, 2].into(), "{from:?} -> {ip}");
     }
     let loopback = std::net::Ipv6Addr::LOCALHOST.into();
-    assert!(is_refused(world.board(3), loopback, 8080), "who asks ::1 tries 127.0.0.1 at once");
+    assert!(
+        is_refused(world.board(3), loopback, 8080),
+        "::1 is refused, so clients fall back to 127.0.0.1"
+    );
     let seen = |from: &Placed, ip| ask(world.task(from), ip, 80, false);
     assert_eq!(seen(one, address6(2).ip), Some((2, address6(1).ip.to_string())));
     for from in [one, two] {
         let all = answering(|| seen(from, virtual_address6()));
-        assert_eq!(all, [1, 2].into(), "by the virtual address, itself included");
+        assert_eq!(all, [1, 2].into(), "through the virtual IP, including hairpin");
     }
     for ip in [address6(1).ip, address6(2).ip, virtual_address6()] {
-        assert_eq!(seen(other, ip), None, "{ip} is of another network");
+        assert_eq!(seen(other, ip), None, "{ip} is on another network");
     }
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
 }
@@ -311,7 +316,7 @@ async fn a_port_answers_only_at_its_host_addresses() {
 async fn the_load_balancer_grows_to_a_thousand_replicas_and_shrinks() {
     let world = World::new(2, &TASKS).await;
     let ask = || ask(world.board(CLIENT), world.home(1), 8080, false);
-    eventually("both tasks answer", || answering(ask) == [1, 2].into());
+    eventually("both tasks respond", || answering(ask) == [1, 2].into());
     world.change_map(|map| {
         for number in 1_000_u16..1_998 {
             let mut task = map.tasks[&TaskId::from_random(2)].clone();

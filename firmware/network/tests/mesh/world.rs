@@ -71,7 +71,7 @@ fn subnet(network: NetworkId) -> Subnet {
 /// The address of a task on a network.
 pub(crate) fn address(network: NetworkId, number: u8) -> Address {
     let place = if network == INGRESS { 1_024 } else { 10 } + u64::from(number);
-    Address { network, ip: subnet(network).address(place).expect("it is inside") }
+    Address { network, ip: subnet(network).address(place).expect("the address is in the subnet") }
 }
 
 /// The IPv6 addresses of the network `BACK`.
@@ -81,12 +81,15 @@ fn subnet6() -> Subnet {
 
 /// The IPv6 address of a task on the network `BACK`.
 pub(crate) fn address6(number: u8) -> Address {
-    Address { network: BACK, ip: subnet6().address(10 + u64::from(number)).expect("it is inside") }
+    Address {
+        network: BACK,
+        ip: subnet6().address(10 + u64::from(number)).expect("the address is in the subnet"),
+    }
 }
 
 /// The service's virtual IPv6 address.
 pub(crate) fn virtual_address6() -> IpAddr {
-    subnet6().address(5).expect("it is inside")
+    subnet6().address(5).expect("the address is in the subnet")
 }
 
 /// The IPv6 LAN address of a node or the client.
@@ -96,23 +99,23 @@ pub(crate) fn home6(number: u8) -> IpAddr {
 
 /// A service's virtual address.
 pub(crate) fn virtual_address(network: NetworkId) -> IpAddr {
-    subnet(network).address(5).expect("it is inside")
+    subnet(network).address(5).expect("the address is in the subnet")
 }
 
 impl World {
-    /// Nodes 1 to `boards`, and their tasks. The service 1 is published at 8080, tcp and udp.
+    /// Nodes 1 to `boards`, and their tasks. Service 1 is published on TCP and UDP port 8080.
     pub(crate) async fn new(boards: u8, tasks: &[Placed]) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let segment = Segment::new(&folder.path().join("net"), HOME);
-        segment.create().await.expect("root may make network namespaces; run this test as root");
+        segment.create().await.expect("creating network namespaces requires root");
         for number in (1..=boards).chain([CLIENT]) {
-            segment.attach(number).await.expect("it hangs on the switch");
+            segment.attach(number).await.expect("the node is attached to the switch");
             let address = format!("{}/64", home6(number));
             let mut command = std::process::Command::new("ip");
             command.args(["address", "add", &address, "dev", "eth0", "nodad"]);
             let namespace = folder.path().join("net").join(number.to_string());
             let added = namespace::spawn_path(&namespace, command).expect("ip starts").wait();
-            assert!(added.expect("it ends").success(), "the kernel has IPv6");
+            assert!(added.expect("the command exits").success(), "the kernel has IPv6");
         }
         let (map, silent) = (watch::Sender::new(Arc::default()), watch::Sender::default());
         let problem = watch::Sender::default();
@@ -141,7 +144,7 @@ impl World {
     /// The nodes that hold the floating IP.
     pub(crate) fn holders(&self) -> Vec<usize> {
         let has_it = |number: &usize| {
-            let number = u8::try_from(*number).expect("there are few");
+            let number = u8::try_from(*number).expect("the number fits");
             self.ip(number, &["-o", "addr"]).contains("bramble-shared")
         };
         (1..=self.boards.len()).filter(has_it).collect()
@@ -149,7 +152,7 @@ impl World {
 
     /// Pulls a node's cable, or plugs it in again.
     pub(crate) async fn set_cable(&self, number: u8, is_plugged_in: bool) {
-        self.segment.set_cable(number, is_plugged_in).await.expect("a cable is moved");
+        self.segment.set_cable(number, is_plugged_in).await.expect("the link state changes");
     }
 
     pub(crate) fn set_silent(&self, boards: &[u8]) {
@@ -165,7 +168,7 @@ impl World {
         let (stop, stopped) = oneshot::channel();
         let (ready, is_ready) = mpsc::channel();
         let thread = spawn(move || {
-            let _inside = namespace::enter_path(&namespace).expect("the board's network");
+            let _inside = namespace::enter_path(&namespace).expect("the node's network");
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.expect("a runtime").block_on(async {
                 for task in &tasks {
@@ -177,7 +180,7 @@ impl World {
                     let path = links.link(container(task.number), places).await;
                     serve(task.number, path.expect("a container is linked"));
                 }
-                ready.send(()).expect("somebody waits");
+                ready.send(()).expect("the receiver is open");
                 let shared = share_address(node(board), map.clone(), problem);
                 let (containers, keys) = (links.subscribe(), TunnelKeys::default());
                 let inputs = MeshInputs {
@@ -193,10 +196,10 @@ impl World {
                     never = shared => match never {},
                     _ = stopped => {}
                 }
-                clean(&folder).await.expect("everything is taken off");
+                clean(&folder).await.expect("cleanup succeeds");
             });
         });
-        is_ready.recv().expect("the board starts");
+        is_ready.recv().expect("the node starts");
         self.boards.push((stop, thread));
     }
 
@@ -209,8 +212,9 @@ impl World {
     pub(crate) fn run(&self, number: u8, program: &str, arguments: &[&str]) -> String {
         let mut command = std::process::Command::new(program);
         command.args(arguments).stdout(std::process::Stdio::piped());
-        let output = namespace::spawn_path(self.board(number), command).expect("it starts");
-        let output = output.wait_with_output().expect("it ends").stdout;
+        let output =
+            namespace::spawn_path(self.board(number), command).expect("the command starts");
+        let output = output.wait_with_output().expect("the command exits").stdout;
         String::from_utf8_lossy(&output).into_owned()
     }
 
@@ -235,7 +239,7 @@ impl World {
         let mut left = Vec::new();
         for (index, (stop, thread)) in self.boards.into_iter().enumerate() {
             drop(stop);
-            thread.join().expect("a board ends");
+            thread.join().expect("the node stops");
             let namespace = self.folder.path().join("net").join((index + 1).to_string());
             for (program, arguments) in [
                 ("ip", ["-o", "link"].as_slice()),
@@ -248,8 +252,9 @@ impl World {
             ] {
                 let mut command = std::process::Command::new(program);
                 command.args(arguments).stdout(std::process::Stdio::piped());
-                let output = namespace::spawn_path(&namespace, command).expect("it starts");
-                let output = output.wait_with_output().expect("it ends").stdout;
+                let output =
+                    namespace::spawn_path(&namespace, command).expect("the command starts");
+                let output = output.wait_with_output().expect("the command exits").stdout;
                 let text = String::from_utf8_lossy(&output).into_owned();
                 // A random address may hold any digits.
                 let is_ours = |line: &&str| {
@@ -353,14 +358,14 @@ fn map(segment: &Segment, boards: u8, tasks: &[Placed]) -> NetworkMap {
     }
 }
 
-/// Answers `<task> <client's address>` at port 80, tcp and udp, for as long as the test runs.
+/// Serves `<task> <client's address>` on TCP and UDP port 80 until the test ends.
 pub(crate) fn serve(number: u8, namespace: PathBuf) {
     let (ready, is_ready) = mpsc::channel();
     spawn(move || {
         let _inside = namespace::enter_path(&namespace).expect("the container's network");
         let listener = TcpListener::bind("[::]:80").expect("the port is free");
         let socket = UdpSocket::bind("[::]:80").expect("the port is free");
-        ready.send(()).expect("somebody waits");
+        ready.send(()).expect("the receiver is open");
         spawn(move || {
             let mut question = [0; 16];
             while let Ok((_, from)) = socket.recv_from(&mut question) {
@@ -404,7 +409,7 @@ pub(crate) fn ask(from: PathBuf, ip: IpAddr, port: u16, is_udp: bool) -> Option<
         let (number, seen) = text.split_once(' ')?;
         Some((number.parse().ok()?, seen.to_owned()))
     });
-    answer.join().expect("the client ends")
+    answer.join().expect("the client exits")
 }
 
 /// Whether a TCP connection is refused.
@@ -413,7 +418,7 @@ pub(crate) fn is_refused(from: PathBuf, ip: IpAddr, port: u16) -> bool {
         let _inside = namespace::enter_path(&from).expect("the client's network");
         TcpStream::connect_timeout(&(ip, port).into(), PATIENCE).err().map(|error| error.kind())
     });
-    answer.join().expect("the client ends") == Some(std::io::ErrorKind::ConnectionRefused)
+    answer.join().expect("the client exits") == Some(std::io::ErrorKind::ConnectionRefused)
 }
 
 /// Polls until the condition is true.

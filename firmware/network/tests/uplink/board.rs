@@ -58,11 +58,11 @@ pub(crate) struct Network {
 impl Network {
     /// A segment with two nodes: 1 runs the uplink and 2 the servers.
     pub(crate) async fn new(network: Ipv4Addr) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let segment = Segment::new(&folder.path().join("net"), network);
-        segment.create().await.expect("root may make network namespaces; run this test as root");
-        segment.attach(1).await.expect("a board hangs on the switch");
-        segment.attach(2).await.expect("a board hangs on the switch");
+        segment.create().await.expect("creating network namespaces requires root");
+        segment.attach(1).await.expect("the node is attached to the switch");
+        segment.attach(2).await.expect("the node is attached to the switch");
         Self { folder, segment }
     }
 
@@ -76,7 +76,7 @@ impl Network {
         self.folder.path().join("resolv.conf")
     }
 
-    /// Settings for node 1: all by DHCP.
+    /// The settings for node 1, which uses DHCP.
     pub(crate) fn settings(&self) -> Settings {
         Settings {
             interface: Some("eth0".to_owned()),

@@ -11,7 +11,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::board::{Helper, in_namespace};
 
-/// How the server answers.
+/// The server's configuration.
 #[derive(Debug, Clone)]
 pub(crate) struct Policy {
     /// The only address in the pool.
@@ -29,7 +29,7 @@ pub(crate) struct Policy {
 pub(crate) struct Heard {
     /// The kind of message: 1 discover, 3 request, 4 decline.
     pub(crate) kind: u8,
-    /// The address that the client has.
+    /// The client's current address.
     pub(crate) has: Ipv4Addr,
     /// The client's name.
     pub(crate) hostname: String,
@@ -86,11 +86,11 @@ impl DhcpServer {
 
 fn open(interface: &str) -> UdpSocket {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP)).expect("a socket");
-    socket.set_broadcast(true).expect("it may broadcast");
+    socket.set_broadcast(true).expect("broadcast is enabled");
     socket.bind_device(Some(interface.as_bytes())).expect("there is an interface");
     let port: SocketAddr = ([0; 4], 67).into();
     socket.bind(&port.into()).expect("the port is free");
-    socket.set_read_timeout(Some(Duration::from_millis(50))).expect("it may time out");
+    socket.set_read_timeout(Some(Duration::from_millis(50))).expect("the timeout is set");
     socket.into()
 }
 

@@ -1,7 +1,7 @@
 //! Tests of the uplink on a real kernel, against correct and faulty servers. Needs root to create
 //! network namespaces.
 
-#![expect(clippy::tests_outside_test_module, reason = "this file is nothing but tests")]
+#![expect(clippy::tests_outside_test_module, reason = "this file contains only tests")]
 
 mod board;
 mod dhcp_server;
@@ -25,7 +25,7 @@ fn run(network: &Network, number: u8, line: &str) -> bool {
     let mut command = Command::new(words.next().expect("a program"));
     command.args(words).stdout(std::process::Stdio::null());
     let child = network.segment.spawn(number, command);
-    child.expect("it starts").wait().expect("it ends").success()
+    child.expect("the command starts").wait().expect("the command exits").success()
 }
 
 fn policy(address: Ipv4Addr) -> Policy {
@@ -51,7 +51,7 @@ async fn dhcp_assigns_an_address_and_its_options() {
     assert!(text.contains(&format!("search home.arpa\nnameserver {server_address}\n")), "{text}");
     assert_eq!(server.heard()[0].hostname, "rubus", "the server learns our name");
     assert!(run(&network, 1, &format!("ping -c1 -W1 -q {server_address}")), "it is reachable");
-    assert!(run(&network, 1, "ip route get 192.0.2.1"), "there is a way out");
+    assert!(run(&network, 1, "ip route get 192.0.2.1"), "a default route exists");
 
     // Renewals keep the address beyond the first lease time.
     tokio::time::sleep(Duration::from_secs(9)).await;
@@ -62,7 +62,7 @@ async fn dhcp_assigns_an_address_and_its_options() {
     let second = network.segment.address(60);
     server.change(|policy| policy.address = second);
     board.wait(6, |status| has(status, second, Origin::Dhcp)).await;
-    assert!(run(&network, 1, "ip route get 192.0.2.1"), "the way out is there again");
+    assert!(run(&network, 1, "ip route get 192.0.2.1"), "the default route is restored");
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn a_static_address_holds_without_a_server() {
     let took = board.wait(3, |status| has(status, address, Origin::Static)).await;
     assert!(took < Duration::from_secs(1), "{took:?}");
     assert!(run(&network, 1, &format!("ping -c1 -W1 -q {gateway}")), "the gateway is reachable");
-    assert!(run(&network, 1, "ip route get 192.0.2.1"), "there is a way out");
+    assert!(run(&network, 1, "ip route get 192.0.2.1"), "a default route exists");
     let text = std::fs::read_to_string(network.resolv_conf()).expect("it is written");
     assert!(text.contains("nameserver 2001:db8::53\n"), "{text}");
 }
@@ -190,7 +190,7 @@ async fn a_missing_interface_is_reported_and_used_when_it_appears() {
 async fn the_floating_ip_is_neither_removed_nor_reported_as_a_node_address() {
     let network = Network::new([10, 67, 108, 0].into()).await;
     let (own, shared) = (network.segment.address(7), network.segment.address(50));
-    let kernel = Connection::<Route>::new_in(network.namespace(1)).expect("the board's network");
+    let kernel = Connection::<Route>::new_in(network.namespace(1)).expect("the node's network");
     let address = Ipv4Address::new("eth0", shared, 32).label("bramble-shared");
     kernel.add_address(address).await.expect("it is free");
     let method = Method::Static { address: own, prefix: 24, gateway: None };

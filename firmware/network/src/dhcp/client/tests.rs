@@ -16,7 +16,7 @@ const ACK: u8 = 5;
 const NAK: u8 = 6;
 const FROM_SERVER: &[u8] = &[54, 4, 10, 0, 0, 1];
 const MASK: &[u8] = &[1, 4, 255, 255, 255, 0];
-/// 1000 s.
+/// A lease time of 1000 s.
 const TIME: &[u8] = &[51, 4, 0, 0, 3, 232];
 
 fn client(now: Instant) -> Client {
@@ -47,13 +47,13 @@ fn answer(kind: u8, exchange: u32, address: [u8; 4]) -> Vec<u8> {
     reply(kind, exchange, address, &[FROM_SERVER, MASK, TIME])
 }
 
-/// A client that has been given [`ADDRESS`] for 1000 s just now.
+/// A client that has just leased [`ADDRESS`] for 1000 s.
 fn bound(now: Instant) -> Client {
     let mut client = client(now);
     let (exchange, kind) = said(&client.tick(now));
-    assert_eq!(kind, 1, "it calls for servers");
+    assert_eq!(kind, 1, "expected DHCPDISCOVER");
     let orders = client.hear(&answer(OFFER, exchange, ADDRESS), now);
-    assert_eq!(said(&orders), (exchange, 3), "it asks for what is offered");
+    assert_eq!(said(&orders), (exchange, 3), "expected DHCPREQUEST");
     let orders = client.hear(&answer(ACK, exchange, ADDRESS), now);
     assert_eq!(taken(&orders), Some(ADDRESS.into()));
     client
@@ -72,17 +72,19 @@ fn a_lease_is_renewed_then_rebound_then_expires() {
             break orders;
         }
         for order in &orders {
-            let Order::Send { to, .. } = order else { panic!("it only asks: {order:?}") };
+            let Order::Send { to, .. } = order else {
+                panic!("expected only sends, got {order:?}")
+            };
             asked.push(((now - began).as_secs(), *to));
         }
         now = client.wake_at();
     };
-    assert_eq!(now, began + Duration::from_secs(1000), "not a moment longer");
+    assert_eq!(now, began + Duration::from_secs(1000), "the lease expires on time");
     let (server, everybody): (Vec<_>, Vec<_>) = asked.iter().partition(|(_, to)| to.is_some());
     assert!(server.iter().all(|(at, to)| *at < 875 && *to == Some(SERVER.into())));
     assert!(everybody.iter().all(|(at, _)| *at >= 875) && !everybody.is_empty());
     assert!(asked.len() < 12, "{asked:?}");
-    assert_eq!(said(&orders).1, 1, "and it calls for servers again at once");
+    assert_eq!(said(&orders).1, 1, "discovery restarts immediately");
 }
 
 #[test]
@@ -104,7 +106,7 @@ fn a_rejected_renewal_drops_the_address_and_restarts_discovery() {
     let (other, kind) = said(&client.tick(now));
     assert_eq!(kind, 1);
     assert_ne!(other, exchange);
-    assert_eq!(client.hear(&refusal, now), [], "an old refusal refuses nothing new");
+    assert_eq!(client.hear(&refusal, now), [], "a stale NAK is ignored");
 }
 
 #[test]
@@ -166,7 +168,7 @@ fn an_address_that_another_machine_uses_is_declined() {
     let orders = client.conflict(now);
     assert_eq!(said(&orders).1, 4);
     assert!(orders.contains(&Order::GiveUp));
-    assert!(client.wake_at() >= now + Duration::from_secs(10), "and nothing is asked for a while");
+    assert!(client.wake_at() >= now + Duration::from_secs(10), "the client backs off");
 }
 
 #[test]
@@ -198,7 +200,7 @@ fn unrelated_replies_are_ignored() {
     let mut other = answer(OFFER, exchange, ADDRESS);
     other[33] ^= 1;
     assert_eq!(client.hear(&other, now), []);
-    assert_eq!(client.hear(&answer(ACK, exchange, ADDRESS), now), [], "nothing was asked for");
+    assert_eq!(client.hear(&answer(ACK, exchange, ADDRESS), now), [], "no request is pending");
 }
 
 proptest! {

@@ -9,7 +9,7 @@ use super::{Query, Reply, ReplyKind, decode, encode, is_of_a_host};
 pub(crate) const ME: [u8; 6] = [2, 0, 0, 0, 0, 1];
 pub(crate) const SERVER: [u8; 4] = [10, 0, 0, 1];
 
-/// A server's answer with these options.
+/// A server's reply with these options.
 pub(crate) fn reply(kind: u8, exchange: u32, address: [u8; 4], options: &[&[u8]]) -> Vec<u8> {
     let mut bytes = vec![2, 1, 6, 0];
     bytes.extend(exchange.to_be_bytes());
@@ -29,7 +29,7 @@ pub(crate) fn reply(kind: u8, exchange: u32, address: [u8; 4], options: &[&[u8]]
 #[test]
 fn a_discover_message_matches_the_rfc() {
     let bytes = encode(Query::Discover, 0x0102_0304, 5, ME, "rubus");
-    assert_eq!(bytes.len(), 300, "old relays drop what is shorter");
+    assert_eq!(bytes.len(), 300, "old relays drop shorter messages");
     assert_eq!(bytes[..12], [1, 1, 6, 0, 1, 2, 3, 4, 0, 5, 0x80, 0]);
     assert_eq!(bytes[28..34], ME);
     let options = [
@@ -51,7 +51,7 @@ fn a_renewal_has_a_client_address_and_no_server_id() {
 }
 
 #[test]
-fn an_answer_is_read_with_all_its_options() {
+fn a_reply_is_decoded_with_all_its_options() {
     let bytes = reply(
         5,
         7,
@@ -65,20 +65,24 @@ fn an_answer_is_read_with_all_its_options() {
             &[121, 14, 24, 192, 168, 7, 10, 0, 0, 3, 0, 10, 0, 0, 4, 32],
         ],
     );
-    let read = decode(&bytes).expect("it is an answer");
+    let read = decode(&bytes).expect("a valid reply");
     assert_eq!(read.kind, ReplyKind::Ack);
     assert_eq!((read.exchange, read.address), (7, [10, 0, 0, 9].into()));
     assert_eq!(read.server, Some(SERVER.into()));
-    assert_eq!(read.dns, [Ipv4Addr::from(SERVER), [10, 0, 0, 2].into()], "loopback is no server");
+    assert_eq!(
+        read.dns,
+        [Ipv4Addr::from(SERVER), [10, 0, 0, 2].into()],
+        "loopback is not a valid server"
+    );
     assert_eq!(read.domain.as_deref(), Some("home"));
     assert_eq!(read.lease_s, Some(3600));
-    assert_eq!(read.routes, [], "a list that is cut off is no list");
+    assert_eq!(read.routes, [], "a truncated list is ignored");
 }
 
 #[test]
 fn routes_are_unpacked() {
     let option: &[u8] = &[121, 13, 24, 192, 168, 7, 10, 0, 0, 3, 0, 10, 0, 0, 4];
-    let read = decode(&reply(5, 7, [10, 0, 0, 9], &[option])).expect("it is an answer");
+    let read = decode(&reply(5, 7, [10, 0, 0, 9], &[option])).expect("a valid reply");
     let anywhere = (Ipv4Addr::UNSPECIFIED, 0, [10, 0, 0, 4].into());
     assert_eq!(read.routes, [([192, 168, 7, 0].into(), 24, [10, 0, 0, 3].into()), anywhere]);
 }
@@ -86,7 +90,7 @@ fn routes_are_unpacked() {
 #[test]
 fn a_domain_cannot_inject_lines_into_a_file() {
     let option: &[u8] = &[15, 8, b'a', b'\n', b'n', b'a', b'm', b'e', b's', b'!'];
-    let read = decode(&reply(5, 7, [10, 0, 0, 9], &[option])).expect("it is an answer");
+    let read = decode(&reply(5, 7, [10, 0, 0, 9], &[option])).expect("a valid reply");
     assert_eq!(read.domain, None);
 }
 

@@ -76,9 +76,9 @@ fn a_published_port_skips_tasks_on_unreachable_nodes() {
     let map = map(&[1, 2, 3], PublishMode::Ingress);
     assert_eq!(targets(&plan(&map, &[])), [1, 2, 3]);
     assert_eq!(targets(&plan(&map, &[2])), [1, 3]);
-    assert_eq!(targets(&plan(&map, &[1, 2, 3])), [1], "a board hears itself");
+    assert_eq!(targets(&plan(&map, &[1, 2, 3])), [1], "local tasks always remain backends");
     let elsewhere = self::map(&[2], PublishMode::Ingress);
-    assert_eq!(targets(&plan(&elsewhere, &[2])), [2], "to try is better than to refuse");
+    assert_eq!(targets(&plan(&elsewhere, &[2])), [2], "unreachable backends are the last resort");
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn a_host_mode_port_is_open_only_on_nodes_with_a_task() {
     let elsewhere = plan(&map(&[2, 3], PublishMode::Host), &[]);
     assert!(elsewhere.entrances.is_empty());
     let nowhere = plan(&map(&[], PublishMode::Ingress), &[]);
-    assert!(nowhere.entrances[&entrance].targets.is_empty(), "it answers that nobody is there");
+    assert!(nowhere.entrances[&entrance].targets.is_empty(), "the port rejects connections");
 }
 
 #[test]

@@ -140,10 +140,14 @@ fn individual_tasks_resolve() {
     assert_eq!(addresses("Tasks.Web", &[FRONTEND]), ["10.0.2.12"]);
     assert_eq!(addresses("web.1", BOTH), ["10.0.1.11"]);
     let [old, new] = [105, 104].map(TaskId::from_random);
-    assert_eq!(addresses("database.2", BOTH), ["10.0.1.22"], "the one that takes the slot over");
+    assert_eq!(addresses("database.2", BOTH), ["10.0.1.22"], "the replacement task");
     assert_eq!(addresses(&format!("database.2.{new}"), BOTH), ["10.0.1.22"]);
     assert_eq!(addresses(&format!("DATABASE.2.{old}.BACKEND"), BOTH), ["10.0.1.23"]);
-    assert_eq!(addresses("database.3", BOTH), ["10.0.1.24"], "better than nobody");
+    assert_eq!(
+        addresses("database.3", BOTH),
+        ["10.0.1.24"],
+        "a task that is not serving is the last resort"
+    );
     let node = NodeId::from_random(5);
     assert_eq!(addresses(&format!("agent.{node}"), BOTH), ["10.0.2.31"]);
     assert_eq!(addresses("web.7", BOTH), [""; 0], "it may be about to start");
@@ -301,7 +305,7 @@ fn standalone_containers_resolve_while_their_node_is_up() {
     let at = |last: u8| Record::Address([10, 0, 1, last].into());
     assert_eq!(ask("shop", Rtype::A, &[BACKEND]), Answer::Known(vec![at(51), at(52)]));
     assert_eq!(ask("shop-51.backend", Rtype::A, BOTH), Answer::Known(vec![at(51)]));
-    assert_eq!(ask("shop-53", Rtype::A, &[BACKEND]), FOREIGN, "its board is lost");
+    assert_eq!(ask("shop-53", Rtype::A, &[BACKEND]), FOREIGN, "its node is lost");
     assert_eq!(ask("shop", Rtype::A, &[FRONTEND]), FOREIGN);
     let name = Record::Name("shop-51.BackEnd".to_owned());
     assert_eq!(ask("51.1.0.10.in-addr.arpa", Rtype::PTR, &[BACKEND]), Answer::Known(vec![name]));

@@ -9,24 +9,24 @@ fn query(name: &str, size: Option<u16>) -> Vec<u8> {
     builder.header_mut().set_id(7);
     builder.header_mut().set_rd(true);
     let name: Name<Vec<u8>> = name.parse().expect("a name");
-    builder.push((&name, Rtype::A)).expect("there is room");
+    builder.push((&name, Rtype::A)).expect("capacity remains");
     let mut builder = builder.additional();
     if let Some(size) = size {
         let with_size = builder.opt(|opt| {
             opt.set_udp_payload_size(size);
             Ok(())
         });
-        with_size.expect("there is room");
+        with_size.expect("capacity remains");
     }
     builder.finish()
 }
 
 fn read(bytes: &[u8]) -> Query {
-    Query::read(bytes).expect("it is a query")
+    Query::read(bytes).expect("a valid query")
 }
 
 fn message(bytes: Vec<u8>) -> Message<Vec<u8>> {
-    Message::from_octets(bytes).expect("it is a message")
+    Message::from_octets(bytes).expect("a valid message")
 }
 
 fn addresses(count: u8) -> Vec<Record> {
@@ -35,7 +35,7 @@ fn addresses(count: u8) -> Vec<Record> {
 
 /// A resolver's response without records.
 fn resolved(query: &Message<Vec<u8>>, code: Rcode) -> Vec<u8> {
-    MessageBuilder::new_vec().start_answer(query, code).expect("there is room").finish()
+    MessageBuilder::new_vec().start_answer(query, code).expect("capacity remains").finish()
 }
 
 #[test]
@@ -99,18 +99,18 @@ fn an_upstream_response_must_match_the_query() {
     let query = read(&query("Example.COM", None));
     let sent = query.numbered(99);
     let answer = resolved(&sent, Rcode::NOERROR);
-    let adopted = query.adopt(99, answer.clone()).expect("it is the answer");
+    let adopted = query.adopt(99, answer.clone()).expect("the response matches");
     assert_eq!(adopted.bytes, resolved(&query.message, Rcode::NOERROR));
 
     let in_small_letters = answer.to_ascii_lowercase();
     assert_ne!(in_small_letters, answer);
-    let adopted = query.adopt(99, in_small_letters).expect("it is the same name");
+    let adopted = query.adopt(99, in_small_letters).expect("the name matches");
     assert_eq!(adopted.bytes, resolved(&query.message, Rcode::NOERROR));
 
     let other = read(&self::query("example.org", None)).numbered(99);
-    assert!(query.adopt(98, answer).is_none(), "another number");
-    assert!(query.adopt(99, resolved(&other, Rcode::NOERROR)).is_none(), "another name");
-    assert!(query.adopt(99, sent.clone().into_octets()).is_none(), "no answer at all");
+    assert!(query.adopt(98, answer).is_none(), "wrong message ID");
+    assert!(query.adopt(99, resolved(&other, Rcode::NOERROR)).is_none(), "wrong name");
+    assert!(query.adopt(99, sent.clone().into_octets()).is_none(), "not a response");
 
     // An error response may omit the question.
     let bare = |code| {
@@ -119,7 +119,7 @@ fn an_upstream_response_must_match_the_query() {
         query.adopt(99, bytes)
     };
     assert!(bare(Rcode::NOERROR).is_none());
-    assert_eq!(bare(Rcode::FORMERR).expect("it is the answer").code, Rcode::FORMERR);
+    assert_eq!(bare(Rcode::FORMERR).expect("the response matches").code, Rcode::FORMERR);
 }
 
 proptest! {
@@ -161,7 +161,7 @@ proptest! {
     fn questions_round_trip(name in "[a-z0-9_-]{1,63}(\\.[a-z]{1,9}){0,5}") {
         let message = message(query(&name, None));
         let asked: Asked<_> = message.sole_question().expect("there is one");
-        let read = read(message.as_slice()).question().expect("it is a look-up");
+        let read = read(message.as_slice()).question().expect("a standard query");
         prop_assert_eq!((&read.name, read.kind), (&name, asked.qtype()));
     }
 }

@@ -77,7 +77,7 @@ impl Home {
         let mut messages = 0;
         while let Some((from, order)) = wire.pop_front() {
             messages += 1;
-            assert!(messages < 10_000, "the boards never stop talking");
+            assert!(messages < 10_000, "the nodes never stop sending");
             let (to, arp) = match order {
                 Order::Take => {
                     self.machines[from].has_shared = true;
@@ -198,10 +198,10 @@ proptest! {
 fn a_returning_node_does_not_reclaim_the_address() {
     let mut home = Home::new();
     home.pass(SOON);
-    assert_eq!(home.holders()[&0], [ip(1)], "the first board takes it");
+    assert_eq!(home.holders()[&0], [ip(1)], "the first node takes the address");
     home.board(1).is_on = false;
     home.pass(SOON);
-    assert_eq!(home.holders()[&0], [ip(2)], "the next one does");
+    assert_eq!(home.holders()[&0], [ip(2)], "the next node takes the address");
     let board = home.board(1);
     (board.is_on, board.has_shared) = (true, false);
     let now = home.now;
@@ -224,7 +224,7 @@ fn a_foreign_holder_keeps_the_address_and_is_reported_until_it_leaves() {
             home.obey(BOARDS.into(), vec![Order::Send { to: None, arp }]);
             home.pass(Duration::from_millis(100));
         }
-        assert_eq!(home.holders()[&0], [SHARED], "the stranger alone");
+        assert_eq!(home.holders()[&0], [SHARED], "only the foreign device has the address");
         let reported = |home: &Home, expected| {
             let claims = home.machines.iter().filter_map(|machine| machine.claim.as_ref());
             claims.map(Claim::stranger).all(|it| it == expected)
@@ -232,7 +232,7 @@ fn a_foreign_holder_keeps_the_address_and_is_reported_until_it_leaves() {
         assert!(reported(&home, Some(stranger)));
         home.machines[usize::from(BOARDS)].is_on = false;
         home.pass(SOON * 3);
-        assert_eq!(home.holders()[&0].len(), 1, "a board has it again");
+        assert_eq!(home.holders()[&0].len(), 1, "a node holds the address again");
         assert!(reported(&home, None));
     }
 }

@@ -24,7 +24,10 @@ fn subnet(network: NetworkId) -> Subnet {
 
 /// A task's address has the task's number.
 fn address(network: NetworkId, number: u8) -> Address {
-    Address { network, ip: subnet(network).address(number.into()).expect("it is inside") }
+    Address {
+        network,
+        ip: subnet(network).address(number.into()).expect("the address is in the subnet"),
+    }
 }
 
 /// A map of three nodes, with tasks given as (number, node, networks).
@@ -108,5 +111,5 @@ fn a_node_without_a_container_on_an_encrypted_network_has_no_encrypted_tunnel() 
     let map = map(&[(11, 1, &[PLAIN]), (12, 2, &[SECRET, PLAIN])]);
     let here = plan(&map, &container(11, &[PLAIN]));
     assert_eq!(here.secure, None);
-    assert_eq!(here.unrouted(), here.subnets, "what goes there ends here");
+    assert_eq!(here.unrouted(), here.subnets, "the subnet has an unreachable route");
 }
