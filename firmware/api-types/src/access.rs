@@ -86,13 +86,13 @@ pub struct ListedAccess {
     pub session: Option<BrowserSession>,
 }
 
-/// What is known about a signed-in browser.
+/// The details of a signed-in browser.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BrowserSession {
-    /// Such as `Firefox`.
+    /// The browser, such as `Firefox`.
     pub browser: Option<String>,
-    /// Such as `Android`.
+    /// The operating system, such as `Android`.
     pub system: Option<String>,
     /// The address from which it signed in.
     pub address: Option<String>,

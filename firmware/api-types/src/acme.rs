@@ -44,7 +44,7 @@ pub struct AcmeUpdate {
     pub enabled: Option<bool>,
     /// A URL, `letsencrypt` or `letsencrypt-staging`.
     pub directory: Option<String>,
-    /// PEM.
+    /// Additional trusted CA certificates, as PEM.
     pub ca_certificates: Option<String>,
     /// The account's contact address.
     pub email: Option<String>,
@@ -74,7 +74,7 @@ pub struct CertificateStatus {
     pub renews: Option<String>,
     /// Whether an order is due or in progress.
     pub ordering: bool,
-    /// What is wrong and the next step, or empty.
+    /// The error and its remedy, or empty.
     pub message: String,
 }
 

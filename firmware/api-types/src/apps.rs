@@ -19,7 +19,7 @@ pub struct Catalog {
     pub sources: Vec<Source>,
 }
 
-/// A store and its credit.
+/// A store and its attribution.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Source {
@@ -72,7 +72,7 @@ pub struct App {
     pub name: String,
     /// Its display name.
     pub title: String,
-    /// A description of one line.
+    /// A one-line description.
     pub tagline: String,
     /// Its category.
     pub category: String,
@@ -187,7 +187,7 @@ pub struct Consent {
     pub kind: String,
     /// The services that get it.
     pub services: Vec<String>,
-    /// What it permits.
+    /// A description of the access that it grants.
     pub description: String,
     /// Whether the application can be installed without it.
     pub is_optional: bool,
@@ -280,7 +280,7 @@ pub struct InstalledApp {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AppStatus {
-    /// What is installed.
+    /// The installed application.
     #[serde(flatten)]
     pub installed: InstalledApp,
     /// The store's entry, if it has changed.

@@ -112,7 +112,7 @@ impl NetworkAttachment {
         Self { target: target.to_owned(), aliases: attachment.aliases.clone() }
     }
 
-    /// Converts to the cluster's type, in which a built-in network goes by name.
+    /// Converts to the cluster's type, in which a built-in network is referenced by name.
     pub fn into_cluster(self) -> bramble_cluster::NetworkAttachment {
         let builtin = builtin::find(&self.target).map(|network| network.name.to_owned());
         bramble_cluster::NetworkAttachment {

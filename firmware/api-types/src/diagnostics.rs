@@ -48,7 +48,7 @@ pub struct NodeReport {
     pub settings: BTreeMap<String, String>,
     /// Its A/B slots and last update.
     pub os: OsStatus,
-    /// What its kernel shows of the hardware.
+    /// The hardware that its kernel detects.
     pub hardware: Vec<HardwareRow>,
     /// Its standalone containers.
     pub containers: Vec<ContainerSummary>,
@@ -95,7 +95,7 @@ pub struct Peer {
     pub hostname: String,
 }
 
-/// Something that is wrong on a running node.
+/// A health warning on a running node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HealthWarning {
@@ -113,7 +113,7 @@ pub struct HardwareRow {
     pub name: String,
     /// Its state.
     pub status: HardwareStatus,
-    /// What the kernel shows.
+    /// The details that the kernel reports.
     pub detail: String,
 }
 
@@ -121,9 +121,9 @@ pub struct HardwareRow {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HardwareStatus {
-    /// The kernel shows it.
+    /// The kernel detects it.
     Detected,
-    /// It is optional and not there.
+    /// It is optional and absent.
     Absent,
     /// It reports a fault, or is missing where the image should provide it.
     Problem,
@@ -141,7 +141,7 @@ pub struct ContainerSummary {
     pub name: String,
     /// Its image.
     pub image: String,
-    /// Its state, in Docker's words.
+    /// Docker's name for its state.
     pub state: String,
     /// Its last exit code.
     pub exit_code: i32,
@@ -236,7 +236,7 @@ pub struct TaskSummary {
     pub state: String,
     /// When it entered that state.
     pub since: String,
-    /// What it is doing.
+    /// The status message.
     pub message: String,
     /// Why it failed or waits.
     pub error: String,

@@ -32,7 +32,7 @@ pub struct DiskStatus {
     pub read_only: bool,
     /// The worst [`MountStatus::state`] on its nodes, or `unreachable` if none responded.
     pub state: String,
-    /// What is wrong, and on which node.
+    /// The error, and the affected node.
     pub message: String,
     /// The size of a mounted disk.
     pub size: u64,
@@ -40,7 +40,7 @@ pub struct DiskStatus {
     pub free: u64,
     /// The names of the services that mount it.
     pub services: Vec<String>,
-    /// The names of the standalone containers that do.
+    /// The names of the standalone containers that mount it.
     pub containers: Vec<String>,
 }
 
@@ -76,7 +76,8 @@ pub struct Device {
     pub uuid: String,
     /// The file system's label.
     pub label: String,
-    /// What uses it, and so prevents erasing it; empty if it is free. `boot disk` also prevents adoption.
+    /// Its current use, which prevents erasing it; empty if it is free. `boot disk` also prevents
+    /// adoption.
     pub usage: String,
     /// Identifies the disk and its contents in an [`EraseRequest`].
     pub identity: String,

@@ -1,4 +1,4 @@
-//! What an editor can point to in a refused deployment.
+//! The source locations that an editor can highlight when a deployment is rejected.
 
 use serde::{Deserialize, Serialize};
 
@@ -41,10 +41,10 @@ const FIELD_KEYS: [(&str, &str); 14] = [
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorDetail {
-    /// All of it.
+    /// The whole file or object.
     #[default]
     Whole,
-    /// A line, from 1.
+    /// A line number, starting at 1.
     Line(usize),
     /// A Compose key below the object, such as `ports`.
     Key(String),

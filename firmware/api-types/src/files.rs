@@ -88,7 +88,7 @@ pub struct SavedFile {
     pub warnings: Vec<String>,
 }
 
-/// What a restore does with a file that exists and differs from the backup.
+/// How a restore handles an existing file that differs from the backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Existing {

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_is_as_docker_writes_it_and_reads_back() {
+    fn frames_use_the_docker_format_and_round_trip() {
         let bytes = frame(Channel::Stderr, b"hi\n");
         assert_eq!(bytes, [2, 0, 0, 0, 0, 0, 0, 3, b'h', b'i', b'\n']);
         let header = bytes[..HEADER_BYTES].try_into().expect("8 bytes");

@@ -11,17 +11,17 @@ pub struct IngressStatus {
     pub routes: Vec<Route>,
     /// The proxy, if it is deployed.
     pub proxy: Option<Proxy>,
-    /// What keeps routes from being served, each with its next step.
+    /// The problems that keep routes from being served, each with its remedy.
     pub problems: Vec<String>,
     /// The subnets that may use private routes.
     pub lan: Vec<String>,
-    /// The addresses in `lan` that may not, because they can forward connections from outside.
+    /// The addresses in `lan` that are denied, because they can forward connections from outside.
     pub routers: Vec<String>,
     /// The settings.
     pub settings: Settings,
 }
 
-/// A host name and the service that answers it.
+/// A host name and the service that serves it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Route {

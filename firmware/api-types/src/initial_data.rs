@@ -44,7 +44,7 @@ pub struct DataVolume {
     pub volume: String,
     /// Where it is mounted.
     pub mounts: Vec<DataMount>,
-    /// The node that has it or will have it.
+    /// The new trusted proxies, in the same format. Earlier releases reject this key.
     #[serde(rename = "NodeID")]
     pub node: String,
     /// That node's hostname.
@@ -53,7 +53,7 @@ pub struct DataVolume {
     pub file: Option<String>,
     /// Whether it accepts data.
     pub state: DataState,
-    /// Why it does not.
+    /// The reason, if it does not accept data.
     pub reason: String,
     /// The value of its [`SUPPLIED_LABEL`].
     pub origin: Option<String>,

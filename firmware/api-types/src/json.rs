@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub struct InvalidField {
     /// Its path in the request, such as `EndpointSpec.Ports[0].PublishedPort`.
     pub field: String,
-    /// What is wrong, and what is expected.
+    /// The error, and the expected value.
     pub reason: String,
 }
 
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instants_are_written_as_go_reads_them() {
+    fn timestamps_use_the_go_format() {
         assert_eq!(rfc3339(Timestamp::from_millis(0)), "1970-01-01T00:00:00Z");
         assert_eq!(rfc3339(Timestamp::from_millis(u64::MAX)), "0001-01-01T00:00:00Z");
     }

@@ -26,7 +26,7 @@ pub struct Cluster {
     pub has_quorum: bool,
     /// Its problems, most urgent first. Older versions do not report them.
     pub problems: Option<Vec<Problem>>,
-    /// The same, grouped by cause. Older versions do not report them.
+    /// Its problems, grouped by cause. Older versions do not report them.
     pub conditions: Option<Vec<crate::problem::Problem>>,
     /// Its time zone, if one is set.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,7 +47,7 @@ pub struct Problem {
     pub id: String,
     /// That object's name.
     pub name: String,
-    /// One line that continues the name.
+    /// A one-line description, to be displayed after the name.
     pub text: String,
     /// Whether a degraded service is only starting or moving. Only the live stream sets it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -224,7 +224,7 @@ pub struct Task {
     pub created_at: u64,
     /// The reason for its creation: `created`, `restarted`, `updated`, `moved` or `balanced`.
     pub cause: String,
-    /// What `error` means before the task starts: `starting`, `blocked` or `unplaceable`.
+    /// The category of `error` before the task starts: `starting`, `blocked` or `unplaceable`.
     pub wait: Option<String>,
     /// Whether `error` only repeats the exit code.
     pub is_plain_exit: bool,

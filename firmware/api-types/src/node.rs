@@ -149,7 +149,7 @@ pub struct ManagerStatus {
 /// The preview of a node's reset.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResetPlan {
-    /// What the cluster would lose. Unless this is empty, the reset must be forced.
+    /// The losses that the reset would cause. Unless this is empty, the reset must be forced.
     pub obstacles: Vec<String>,
 }
 

@@ -23,7 +23,7 @@ pub struct OffsiteStatus {
     pub added_bytes: u64,
     /// Why the last attempt failed, if it did.
     pub error: Option<String>,
-    /// Whether the last backup lacks current data of something.
+    /// Whether some data in the last backup is missing or outdated.
     pub incomplete: bool,
     /// The health warnings.
     pub warnings: Vec<String>,

@@ -9,7 +9,7 @@ pub struct OperationStatus {
     /// Its ID.
     #[serde(rename = "ID")]
     pub id: String,
-    /// What it does, such as `restore`.
+    /// Its kind, such as `restore`.
     pub kind: String,
     /// The stacks that it changes.
     pub stacks: Vec<String>,
@@ -21,13 +21,13 @@ pub struct OperationStatus {
     pub state: OperationState,
     /// Its phase, such as `staging`.
     pub phase: String,
-    /// What it is doing or waiting for now.
+    /// Its current activity, or the condition that it is waiting for.
     pub activity: Vec<String>,
     /// Its results and warnings so far.
     pub progress: Vec<String>,
     /// Why it failed or is being undone.
     pub error: Option<String>,
-    /// Why an update waits for the owner to accept or cancel it.
+    /// Why an update waits for the administrator to accept or cancel it.
     pub question: Option<String>,
 }
 

@@ -16,7 +16,7 @@ pub struct ProblemList {
 pub struct Problem {
     /// Identifies it while it lasts.
     pub key: String,
-    /// What is wrong, such as `crash_loop`.
+    /// Its kind, such as `crash_loop`.
     pub kind: String,
     /// The object at fault.
     pub subject: Subject,
@@ -30,7 +30,7 @@ pub struct Problem {
     pub cause: String,
     /// The error of a task, or empty.
     pub detail: String,
-    /// What can be done, best first.
+    /// The remedies, best first.
     pub remedies: Vec<Remedy>,
     /// The problems that it causes.
     pub consequences: Vec<Consequence>,
@@ -56,13 +56,13 @@ pub struct Subject {
     pub stack: Option<String>,
 }
 
-/// One thing to do about a problem.
+/// An action that addresses a problem.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Remedy {
-    /// What to do, such as `view_logs`.
+    /// The action, such as `view_logs`.
     pub action: String,
-    /// The ID of the node, or the name of the other object, to do it to.
+    /// The action's target: a node's ID, or another object's name.
     pub target: String,
     /// The text of its button.
     pub label: String,
@@ -70,11 +70,11 @@ pub struct Remedy {
     pub command: String,
 }
 
-/// A problem that ends with its cause.
+/// A secondary problem, which is resolved together with its cause.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Consequence {
-    /// The key that it would have alone.
+    /// The key that it would have as an independent problem.
     pub key: String,
     /// The affected object.
     pub subject: Subject,

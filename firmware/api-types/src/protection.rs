@@ -16,7 +16,7 @@ pub struct BackupSettings {
     pub keep: Option<u32>,
 }
 
-/// The body of `POST /bramble/stacks/{name}/protection`. What it omits stays as it was.
+/// The body of `POST /bramble/stacks/{name}/protection`. Omitted fields are unchanged.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct ProtectRequest {
@@ -32,7 +32,7 @@ pub struct ProtectRequest {
     pub include: Vec<String>,
 }
 
-/// What protecting a stack does.
+/// The plan for protecting a stack.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProtectionPlan {
@@ -50,7 +50,7 @@ pub struct ProtectionPlan {
     pub downtime_seconds: u64,
     /// An estimate of the time until the second copies are complete.
     pub sync_seconds: u64,
-    /// What keeps the stack from failing over.
+    /// The constraints that keep the stack from failing over.
     pub ties: Vec<String>,
     /// Why the plan cannot be applied; empty if it can.
     pub refusal: String,
@@ -96,7 +96,7 @@ pub struct ApplicationStatus {
     pub message: String,
     /// Whether it runs again elsewhere, with its data, after the loss of any one node.
     pub fails_over: bool,
-    /// Why it does not.
+    /// The reason, if it cannot fail over.
     pub obstacle: String,
     /// Whether all of its tasks run.
     pub is_running: bool,

@@ -56,7 +56,7 @@ pub struct ReplicatedVolume {
     pub name: String,
     /// Whether services could still write to it.
     pub is_available: bool,
-    /// What would happen: `fails over to pi-2`.
+    /// The predicted outcome, such as `fails over to pi-2`.
     pub outcome: String,
     /// The progress of a running resync.
     #[serde(skip_serializing_if = "Option::is_none")]

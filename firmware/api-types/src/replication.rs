@@ -13,9 +13,9 @@ pub struct Replication {
     pub name: String,
     /// The log entry that last changed the volume.
     pub version: u64,
-    /// What the volume is doing.
+    /// The volume's replication state.
     pub state: ReplicationState,
-    /// One line that continues the name: `is syncing from pi-1 to pi-2 (42%)`.
+    /// A description to display after the name: `is syncing from pi-1 to pi-2 (42%)`.
     pub message: String,
     /// The size in bytes that the volume has reached.
     pub size: u64,
@@ -41,7 +41,7 @@ pub struct Replication {
     pub differing_files: Vec<String>,
 }
 
-/// What a volume is doing.
+/// The replication state of a volume.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicationState {

@@ -206,7 +206,7 @@ pub struct UpdateStatus {
 }
 
 impl UpdateStatus {
-    /// What `message` is about.
+    /// The machine-readable reason behind `message`.
     pub fn reason(&self) -> Option<StatusReason> {
         StatusReason::from_api(self.reason.as_deref(), &self.message)
     }

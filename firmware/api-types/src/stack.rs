@@ -65,8 +65,8 @@ pub struct StackSpec {
     pub tree: SourceTree,
 }
 
-/// What is needed beside [`StackSources`] to deploy the same objects again without the client's
-/// disk. It is separate because earlier releases reject unknown fields there.
+/// The metadata needed in addition to [`StackSources`] to deploy the same objects again without the
+/// client's disk. It is separate because earlier releases reject unknown fields there.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SourceTree {
@@ -117,7 +117,7 @@ pub struct ErrorLocation {
     pub reason: String,
     /// A file that is referenced there and was not sent.
     pub missing: Option<String>,
-    /// What the node that has the files refines the location with.
+    /// A hint with which the node that has the files refines the location.
     pub detail: ErrorDetail,
 }
 
@@ -141,7 +141,7 @@ pub struct ImageUpdate {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ImageState {
-    /// It does.
+    /// The service runs the tag's current digest.
     Current,
     /// The tag has another digest.
     Outdated,
@@ -195,13 +195,13 @@ pub struct Revision {
     pub size: usize,
     /// The image of each service.
     pub images: BTreeMap<String, String>,
-    /// Whether its services came up.
+    /// Whether its services converged.
     pub outcome: Outcome,
-    /// Why they did not.
+    /// The reason, if they failed to converge.
     pub error: Option<String>,
 }
 
-/// Whether the services of a [`Revision`] came up.
+/// Whether the services of a [`Revision`] converged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
@@ -244,7 +244,7 @@ pub struct ListedStack {
     pub revision: Option<u64>,
     /// Whether it is stopped.
     pub stopped: bool,
-    /// What installed it.
+    /// The component that installed it.
     pub owner: StackOwner,
 }
 
@@ -267,7 +267,7 @@ pub struct StackPlan {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Change {
-    /// What happens to the object.
+    /// The action on the object.
     pub action: Action,
     /// Its kind.
     pub kind: ObjectKind,
@@ -277,10 +277,10 @@ pub struct Change {
     pub differences: Vec<Difference>,
 }
 
-/// What a deployment does to an object.
+/// A deployment's action on an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(missing_docs, reason = "the names suffice")]
+#[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum Action {
     Create,
     Change,
@@ -290,7 +290,7 @@ pub enum Action {
 /// The kinds of objects in a stack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(missing_docs, reason = "the names suffice")]
+#[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum ObjectKind {
     Config,
     Network,
@@ -394,7 +394,7 @@ pub enum PullPolicy {
 pub struct LocalPath {
     /// The normalized path: `.`, `./data` or `../shared.conf`.
     pub relative: String,
-    /// What is at the path.
+    /// The file type at the path.
     pub kind: PathKind,
     /// Lets the leader recognize a node that sees the client's own files.
     pub identity: String,
@@ -437,6 +437,6 @@ pub struct Layout {
     pub warnings: Vec<String>,
     /// The service that cannot be deployed, and the reason.
     pub refusal: Option<(String, String)>,
-    /// What the refusal concerns. Earlier releases omit it.
+    /// The setting that caused the refusal. Earlier releases omit it.
     pub refusal_detail: Option<ErrorDetail>,
 }

@@ -32,7 +32,7 @@ pub struct StackContents {
     pub name: String,
     /// The stack's name.
     pub stack: String,
-    /// Orders a stack's backups in one target, whatever the clocks say.
+    /// Orders a stack's backups in one target, independently of clocks.
     pub sequence: u64,
     /// When the backup started, in RFC 3339 format.
     pub created_at: String,
@@ -61,7 +61,7 @@ pub struct StackVolume {
     pub is_file: bool,
     /// The host name of its node.
     pub hostname: String,
-    /// The name of its backup file, which tells whether it is a dump.
+    /// The name of its backup file, which indicates whether it is a dump.
     pub file: String,
     /// The size of that file.
     pub bytes: u64,
@@ -85,7 +85,7 @@ pub struct StackImage {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StackBackup {
-    /// What it contains.
+    /// Its table of contents.
     #[serde(flatten)]
     pub contents: StackContents,
     /// The directory or volume with its files, without a node.
@@ -108,7 +108,8 @@ pub struct StackBackupList {
     pub warnings: Vec<String>,
 }
 
-/// One line of the response of `POST /bramble/stacks/{name}/backups`. Only `Progress` has a successor.
+/// One line of the response of `POST /bramble/stacks/{name}/backups`. All events but `Progress` are
+/// final.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum StackBackupEvent {
     /// A message for the user.

@@ -9,7 +9,7 @@ use crate::{
     stack::{Change, DeployRequest, ImageUpdate},
 };
 
-/// How a new version is tried.
+/// The options for the trial of a new version.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct TrialOptions {
@@ -17,7 +17,7 @@ pub struct TrialOptions {
     pub exclude: Vec<String>,
     /// Mounts to keep in this and later checkpoints.
     pub include: Vec<String>,
-    /// Whether a rollback always needs the owner's consent.
+    /// Whether a rollback always needs the administrator's consent.
     pub manual_rollback: bool,
     /// How long the new version must pass its checks; 30 by default.
     pub monitor_seconds: Option<u32>,
@@ -27,7 +27,7 @@ pub struct TrialOptions {
     pub operation: Option<String>,
 }
 
-/// What an update copies, and how it is undone.
+/// The checkpoint and rollback plan of an update.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrialPlan {
@@ -35,7 +35,7 @@ pub struct TrialPlan {
     pub is_rolling: bool,
     /// The volumes of the checkpoint.
     pub volumes: Vec<CheckpointVolume>,
-    /// Why a failed update asks before it is rolled back; `None` if it does not ask.
+    /// Why the rollback of a failed update needs confirmation; `None` if it is automatic.
     pub asks_because: Option<String>,
     /// How long the stack stays closed to clients after the new version has started.
     pub monitor_seconds: u64,
@@ -57,7 +57,7 @@ pub struct CheckpointVolume {
     pub bytes: u64,
     /// The relative paths that are left out; `.` for all files.
     pub excluded: Vec<String>,
-    /// Whether it exceeds 2 GiB, and the owner has not yet chosen to include or exclude it.
+    /// Whether it exceeds 2 GiB, and the administrator has not yet chosen to include or exclude it.
     pub needs_choice: bool,
 }
 
@@ -97,7 +97,7 @@ pub struct UpdateRequest {
     pub confirmed: Option<Vec<ImageChange>>,
     /// Whether a path may start empty or get other data.
     pub allow_mount_changes: bool,
-    /// How the new version is tried.
+    /// The options for the trial.
     pub options: TrialOptions,
 }
 
@@ -146,7 +146,7 @@ pub struct AvailableUpdate {
     pub major_tag: Option<String>,
     /// The version of the stack's catalogue entry, if the store has changed it.
     pub app_version: Option<String>,
-    /// What an unattended update does about it, and which checks have failed.
+    /// Notes on the unattended update, and on failed checks.
     pub notes: Vec<String>,
 }
 

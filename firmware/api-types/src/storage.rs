@@ -12,7 +12,7 @@ pub struct Storage {
     pub volumes: Vec<VolumeReport>,
     /// The stored backups, oldest first.
     pub backups: Vec<BackupFile>,
-    /// What could not be listed.
+    /// Warnings about items that could not be listed.
     pub warnings: Vec<String>,
 }
 

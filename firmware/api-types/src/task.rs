@@ -69,7 +69,7 @@ pub struct TaskStatus {
     /// Why it failed or is pending.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub err: String,
-    /// What `err` means before the task starts: `starting`, `blocked` or `unplaceable`. Only
+    /// The category of `err` before the task starts: `starting`, `blocked` or `unplaceable`. Only
     /// `GET /tasks?waits=1` sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait: Option<String>,
@@ -84,7 +84,7 @@ pub struct TaskStatus {
 }
 
 impl TaskStatus {
-    /// What `err` is about.
+    /// The machine-readable reason behind `err`.
     pub fn reason(&self) -> Option<StatusReason> {
         StatusReason::from_api(self.reason.as_deref(), &self.err)
     }

@@ -24,9 +24,9 @@ pub struct Step {
     pub part: String,
     /// Its result.
     pub finding: Finding,
-    /// What was found, and what to do about it.
+    /// The finding and its remedy.
     pub text: String,
-    /// How long it took to connect, if that was tried with success.
+    /// The connection time, if a probe succeeded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub microseconds: Option<u64>,
 }

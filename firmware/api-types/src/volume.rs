@@ -191,7 +191,7 @@ pub struct BackupFile {
     pub node: String,
     /// The hostname of its node.
     pub hostname: String,
-    /// What it is stored on.
+    /// Its storage medium.
     pub medium: Medium,
 }
 

@@ -12,7 +12,7 @@ pub struct Why {
     pub id: String,
     /// Its name.
     pub name: String,
-    /// The answer, in one sentence.
+    /// The explanation, in one sentence.
     pub answer: String,
     /// Whether it is in its desired state.
     pub is_fine: bool,

@@ -8,18 +8,18 @@ use bramble_cluster::{
 
 use crate::json::InvalidField;
 
-/// An enum that Docker serializes as a word.
+/// An enum that Docker serializes as a string.
 pub trait Word: Copy + PartialEq + 'static {
-    /// Every value and its word.
+    /// Every value and its name.
     const WORDS: &'static [(Self, &'static str)];
 }
 
-/// The word for a value.
+/// Docker's name for a value.
 pub fn word<T: Word>(choice: T) -> &'static str {
     T::WORDS.iter().find(|(candidate, _)| *candidate == choice).map_or("", |(_, word)| *word)
 }
 
-/// Parses a word. An empty string gives the default.
+/// Parses a name. An empty string gives the default.
 pub fn parse_word<T: Word + Default>(field: &str, text: &str) -> Result<T, InvalidField> {
     if text.is_empty() {
         return Ok(T::default());
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn words_and_choices_correspond() {
+    fn enum_names_round_trip() {
         every_word_reads_back::<Availability>();
         every_word_reads_back::<Role>();
         every_word_reads_back::<NodeState>();

@@ -62,7 +62,8 @@ async fn show(
     Ok(Json(install::show(&control, (&source, &id), parameters.non_empty("stack")).await?))
 }
 
-/// An image element runs no script. These headers keep a browser from opening an icon otherwise.
+/// Scripts do not run in an `<img>` element. These headers keep a browser from opening the icon in
+/// any other way.
 async fn icon(
     State(control): State<Arc<Control>>,
     Path((source, id)): Path<(String, String)>,

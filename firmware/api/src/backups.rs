@@ -76,7 +76,7 @@ async fn restore(
     parameters: Parameters,
     body: Body,
 ) -> Result<Response, ApiError> {
-    // Clients of earlier releases ask a second time to load a dump.
+    // Clients of earlier releases send a second request to load a dump.
     if parameters.flag("pending") && !backups::local(&control).is_awaiting_dump(&name).await? {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
@@ -120,7 +120,7 @@ async fn storage(
     Ok(Json(report::all(&control, only).await))
 }
 
-/// A deployment accepts any backup labels, because those of a volume may complete them.
+/// A deployment accepts any backup labels, because a volume's labels may complete them.
 async fn check_rule(JsonBody(labels): JsonBody<Labels>) -> Result<StatusCode, ApiError> {
     BackupRule::of(&labels)?;
     Ok(StatusCode::NO_CONTENT)

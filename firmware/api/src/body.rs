@@ -1,4 +1,4 @@
-//! The bodies of requests: bounded, and JSON.
+//! Reads request bodies, with size limits, and parses them as JSON.
 
 use axum::{
     body::Body,
@@ -37,7 +37,7 @@ pub(crate) async fn json(headers: &HeaderMap, body: Body) -> Result<Value, Contr
     json_within(JSON_BYTES, headers, body).await
 }
 
-/// The same of a body that may be longer.
+/// Like [`json`], with a custom size limit.
 pub(crate) async fn json_within(
     bytes_max: usize,
     headers: &HeaderMap,
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nulls_are_not_there() {
+    fn nulls_are_treated_as_absent() {
         let clean = without_nulls(json!({ "A": null, "B": [{ "C": null, "D": 1 }] }));
         assert_eq!(clean, json!({ "B": [{ "D": 1 }] }));
     }

@@ -154,7 +154,8 @@ async fn run(
             if output.tell(Told::Image(image.digest)).await.is_err() {
                 return;
             }
-            // Each in a message of its own: Docker's Python SDK finds the image by the first.
+            // Send each line as a separate message: Docker's Python SDK reads the image ID from the
+            // first.
             let mut text = format!("Successfully built {}\n", &image.digest.hex()[..12]);
             for name in names {
                 if output.tell(Told::Text(text)).await.is_err() {

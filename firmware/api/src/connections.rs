@@ -63,7 +63,7 @@ const REFUSALS: usize = 16;
 /// Type-erased, because each instantiation of the HTTP server adds 40 kB.
 type Opening = BoxFuture<'static, io::Result<Opened>>;
 
-/// How many connections there may be at a time.
+/// Limits on concurrent connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Total connections.
@@ -109,7 +109,7 @@ impl Client {
     }
 }
 
-/// A connection that is open.
+/// An established connection.
 pub struct Opened {
     /// The transport.
     pub stream: BoxedStream,
@@ -233,7 +233,7 @@ impl Connections {
     }
 }
 
-/// One connection's place in the register.
+/// A handle to a connection's entry in the connection table.
 #[derive(Clone)]
 struct Place {
     connections: Connections,
@@ -276,7 +276,7 @@ async fn converse(
     let rests = place.connections.rests.clone();
     let asked = Mutex::new(Some(asked));
     let service = service_fn(move |request: hyper::Request<Incoming>| {
-        // The deadline of the first request is met.
+        // Cancel the first-request timeout.
         drop(asked.lock().unwrap_or_else(PoisonError::into_inner).take());
         let mut request = request.map(Body::new);
         if matches!(client, Client::Board(_)) {
@@ -315,7 +315,7 @@ async fn converse(
     }
 }
 
-/// Ends if the first request does not come in time.
+/// Completes if the first request times out.
 async fn silence(first: oneshot::Receiver<Infallible>) {
     tokio::select! {
         _ = first => pending().await,
@@ -355,7 +355,7 @@ fn is_stream(request: &Request) -> bool {
         || (path.ends_with("/stats") && is_watched())
 }
 
-/// Answers one request.
+/// Strips the API version prefix and routes the request.
 pub(crate) async fn answer(router: Router, request: Request) -> Result<Response, Infallible> {
     match prefix::strip(request) {
         Ok(request) => router.oneshot(request).await,

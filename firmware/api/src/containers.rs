@@ -92,7 +92,7 @@ async fn list(
         let missing = || ControlError::NoSuchContainer { name: name.to_owned() };
         containers.iter().position(is_it).ok_or_else(missing)
     };
-    // The newest come first.
+    // The list is sorted newest first.
     let before = filters.values("before").map(position).max_by_key(|it| it.clone().unwrap_or(0));
     let since = filters.values("since").map(position).min_by_key(|it| it.clone().unwrap_or(0));
     let (before, since) = (before.transpose()?, since.transpose()?);

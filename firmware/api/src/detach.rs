@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn detach_keys_detach_and_other_input_is_forwarded() {
-        let mut usual = Detaching::parse("").expect("the usual ones");
+        let mut usual = Detaching::parse("").expect("the defaults");
         assert_eq!(usual, Detaching::parse("ctrl-p,ctrl-q").expect("the same"));
         assert_eq!(usual.pass(b"ls\x10").as_deref(), Some(&b"ls"[..]), "one is held back");
         assert_eq!(usual.pass(b"\x10").as_deref(), Some(&b"\x10"[..]));

@@ -58,7 +58,7 @@ pub(crate) fn routes() -> Routes {
         .read(OF_CLUSTER, get(of_cluster))
 }
 
-/// Streams events until the requested time. Only this node's recent events are available from the past.
+/// Streams events until the requested time. The history covers only this node's recent events.
 async fn events(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
@@ -168,7 +168,7 @@ fn to_json(event: &Event) -> Value {
         "timeNano": event.at,
     });
     if event.kind == "container" {
-        // For older clients.
+        // Older clients read these fields.
         json["status"] = json!(event.action);
         json["id"] = json!(event.id);
         json["from"] = json!(event.attributes.get("image"));

@@ -82,7 +82,7 @@ async fn start(
         bramble_threads::spawn(async move { converse(streams, None, false, &exec).await });
         return Ok(StatusCode::OK.into_response());
     }
-    // The exec goes on when its client has gone.
+    // The exec keeps running after its client disconnects.
     let (near, far) = duplex(WAITING);
     bramble_threads::spawn(async move {
         attend(launch(&control, &exec, run).await, exec, Box::new(near), !asked.tty).await

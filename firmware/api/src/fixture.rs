@@ -96,9 +96,9 @@ impl World {
         Self::with_routes(count, &[])
     }
 
-    /// The same, with the routes of other crates.
+    /// Like [`Self::new`], with additional routes from other crates.
     pub fn with_routes(count: u8, routes: &'static [fn() -> Routes]) -> Arc<Self> {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let images = ImageStore::open(ImageStoreOptions::new(folder.path())).expect("a store");
         let world = Arc::new(Self {
             passed: AtomicU64::new(0),
@@ -146,7 +146,8 @@ impl World {
 
     /// Gives the first `count` nodes an empty image store each.
     pub fn give_disks(self: &Arc<Self>, count: u8) -> Vec<TempDir> {
-        let folders: Vec<_> = (0..count).map(|_| tempfile::tempdir().expect("a folder")).collect();
+        let folders: Vec<_> =
+            (0..count).map(|_| tempfile::tempdir().expect("a directory")).collect();
         for (number, folder) in (1..).zip(&folders) {
             let images = ImageStore::open(ImageStoreOptions::new(folder.path())).expect("a store");
             self.add_board(number, FakeBoard { images: Some(images), ..FakeBoard::new(number) });
@@ -159,15 +160,15 @@ impl World {
         Timestamp::from_millis(1_767_225_600_000 + self.passed.load(Ordering::Relaxed))
     }
 
-    /// Lets an hour pass.
+    /// Advances the clock by an hour.
     pub fn pass_an_hour(&self) {
         self.passed.fetch_add(3_600_000, Ordering::Relaxed);
     }
 
-    /// Applies commands, all of which must be taken.
+    /// Applies commands, and panics if one is rejected.
     pub fn apply(&self, commands: Vec<Command>) {
         for outcome in self.propose(commands) {
-            outcome.expect("the command is taken");
+            outcome.expect("the command is accepted");
         }
     }
 
@@ -182,7 +183,7 @@ impl World {
         outcomes
     }
 
-    /// The state.
+    /// The current cluster state.
     pub fn state(&self) -> Arc<ClusterState> {
         Arc::clone(&self.states.borrow())
     }
@@ -197,7 +198,7 @@ impl World {
         let folder = self.folder.path().join(format!("board-{number}"));
         let keeper = Keeper::absent(Layout::new(folder.join("run"), folder, "/"));
         let (links, layout) = (ContainerLinks::new(PathBuf::new()), keeper.layout());
-        std::fs::create_dir_all(layout.data_dir()).expect("a folder");
+        std::fs::create_dir_all(layout.data_dir()).expect("a directory");
         let states = self.states.subscribe();
         let look_around: LookAround = Arc::new(move || Surroundings {
             node: node_id(number),
@@ -205,9 +206,9 @@ impl World {
             ..Surroundings::default()
         });
         let networks = Networks::open(layout.data_dir(), layout.run_dir(), &links, look_around);
-        let networks = networks.expect("a folder");
+        let networks = networks.expect("a directory");
         let options = Options { keeper: keeper.clone(), images: images.clone(), networks };
-        let engine = Engine::open(options).expect("a folder");
+        let engine = Engine::open(options).expect("a directory");
         let builder = Builder::new(engine.clone());
         let control = Arc::new(Control {
             builder,
@@ -258,7 +259,7 @@ impl World {
                 reachable: if leader.is_some() { voters.clone() } else { alone },
                 former_leader: None,
                 since: Timestamp::default(),
-                // Long enough ago not to look like an election.
+                // Backdate the loss, so that it is not mistaken for an election.
                 quorum_lost: leader.is_none().then(|| Instant::now() - Duration::from_secs(2)),
             });
         }
@@ -407,7 +408,7 @@ fn founded() -> ClusterObject {
         created_at: Timestamp::default(),
         updated_at: Timestamp::default(),
         spec: ClusterSpec::default(),
-        authority: authority::create(ClusterId::from_random(99)).expect("an authority"),
+        authority: authority::create(ClusterId::from_random(99)).expect("a CA"),
         join_secrets: JoinSecrets { worker: [1; 16], manager: [2; 16] },
         former_authorities: Vec::new(),
         unlock_key: None,
@@ -425,12 +426,12 @@ pub fn image() -> Image {
     }
 }
 
-/// The state has the node.
+/// Looks up a node, which must exist.
 pub fn node(state: &ClusterState, number: u8) -> &Node {
-    state.node(node_id(number)).expect("the node is there")
+    state.node(node_id(number)).expect("the node exists")
 }
 
-/// A service of two tasks.
+/// A service with two replicas.
 pub fn web() -> Value {
     json!({
         "Name": "web",
@@ -446,11 +447,11 @@ pub async fn create(board: &Client, spec: &Value) -> ServiceId {
     answer.json()["ID"].as_str().expect("an id").parse().expect("an id")
 }
 
-/// The service `web`, but for one field.
+/// The service `web` with one field overridden.
 pub fn with(pointer: &str, value: Value) -> Value {
     let mut spec = web();
     let (parent, key) = pointer.rsplit_once('/').expect("a pointer");
-    spec.pointer_mut(parent).expect("it is there")[key] = value;
+    spec.pointer_mut(parent).expect("it exists")[key] = value;
     spec
 }
 

@@ -49,7 +49,7 @@ pub(crate) enum Shape {
 }
 
 impl Shape {
-    /// That of a process with a terminal, or without.
+    /// The format for a process with or without a terminal.
     pub(crate) fn of(has_terminal: bool) -> Self {
         if has_terminal { Self::Raw } else { Self::Framed }
     }
@@ -61,7 +61,7 @@ impl Shape {
         }
     }
 
-    /// Output in this format.
+    /// Encodes output in this format.
     pub(crate) fn encode(self, channel: Channel, output: Vec<u8>) -> Vec<u8> {
         if self == Self::Raw { output } else { frame(channel, &output) }
     }
@@ -137,7 +137,7 @@ where
         let (said, mut typed) = split(far);
         let mut body = async_reader(request.into_body());
         bramble_threads::spawn(async move {
-            // A client that sends nothing more may still listen.
+            // A client that has finished sending may still be reading.
             let copied = copy(&mut body, &mut typed).await;
             drop(copied.and(typed.shutdown().await));
         });

@@ -8,10 +8,10 @@ use bramble_control::{
 
 use crate::{body, routes::Permission};
 
-/// The age in seconds of the state that a follower answered from.
+/// The age in seconds of the state that a follower served the response from.
 const STATE_AGE: HeaderName = HeaderName::from_static("bramble-state-age");
 
-/// Has the leader answer a request, or this node if there is no leader and it can.
+/// Forwards a request to the leader. Without a leader, this node serves it if it can.
 pub(crate) async fn answer(
     control: &Control,
     permission: Permission,

@@ -4,7 +4,7 @@
 //! whose `routes` function declares its paths; handlers call `bramble_control`.
 //!
 //! # Invariants
-//! - Every route declares which node answers it and whether it changes anything. Every request
+//! - Every route declares which node serves it and whether it changes anything. Every request
 //!   passes `admit`, which refuses changes from read-only credentials. Other nodes and local users
 //!   have full access.
 //! - Without a leader, a manager's response carries the age of its state in seconds
@@ -13,7 +13,7 @@
 
 #![forbid(unsafe_code)]
 
-// What all resources share.
+// Infrastructure shared by all resources.
 mod admission;
 mod body;
 mod detach;

@@ -129,7 +129,7 @@ async fn of_this_node(
     Ok(Body::from_stream(frames).into_response())
 }
 
-/// Which part of a log a request wants.
+/// Parses the parameters that select part of a log.
 pub(crate) fn query(parameters: &Parameters) -> Result<LogQuery, ControlError> {
     let tail = parameters.get("tail").filter(|tail| !matches!(*tail, "" | "all"));
     let tail = tail.map(|tail| {

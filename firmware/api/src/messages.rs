@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 
 use crate::streams::{self, JSON};
 
-/// Messages that may wait for the client to read them.
+/// The number of messages buffered for a slow client.
 const MESSAGES: usize = 256;
 
 /// Sends progress messages to a client.
@@ -45,7 +45,7 @@ where
     let acting = act(Messages(sender.clone()));
     bramble_threads::spawn(async move {
         let last = acting.await;
-        // A client that has gone away changes nothing.
+        // The client may have disconnected.
         let _ = sender.send(last).await;
     });
     let first = match received.recv().await {

@@ -165,13 +165,13 @@ async fn vitals(State(control): State<Arc<Control>>) -> Json<BTreeMap<String, Re
     Json(vitals.iter().map(|(node, vitals)| (node.to_string(), readings(vitals))).collect())
 }
 
-/// `GET /bramble/events`: the overview, again whenever it changed and each second; one a line.
+/// `GET /bramble/events`: streams the overview as JSON lines, on each change and every second.
 async fn events(State(control): State<Arc<Control>>) -> Response {
     let states = control.cluster.states.clone();
     let lines = stream::unfold((control, states, None), |(control, mut states, last)| async move {
         if let Some(last) = last {
             let quiet = LIVE_AT_LEAST.saturating_sub(Instant::elapsed(&last));
-            // Whether it changed or time passed, the answer is the same.
+            // Both a state change and a timeout trigger the next message.
             let _ = tokio::time::timeout(quiet, states.changed()).await;
             tokio::time::sleep(LIVE_EVERY.saturating_sub(Instant::elapsed(&last))).await;
         }

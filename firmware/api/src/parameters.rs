@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instants_are_read_in_both_notations() {
+    fn timestamps_are_parsed_in_both_formats() {
         assert_eq!(nanoseconds("1.5"), Some(1_500_000_000));
         assert_eq!(nanoseconds("1767225600.000000001"), Some(1_767_225_600_000_000_001));
         assert_eq!(nanoseconds("2026-01-01T00:00:00Z"), Some(1_767_225_600_000_000_000));
@@ -131,7 +131,7 @@ mod tests {
         let now = Timestamp::from_millis(7_200_000);
         let moment = |text| moment("until", text, now).ok().map(Timestamp::as_millis);
         assert_eq!(moment("1h30m"), Some(1_800_000));
-        assert_eq!(moment("24h"), Some(0), "before 1970 was nothing");
+        assert_eq!(moment("24h"), Some(0), "times start at the Unix epoch");
         assert_eq!(moment("1970-01-01T00:00:01Z"), Some(1_000));
         assert_eq!(moment("12"), Some(12_000));
         assert_eq!(moment("yesterday"), None);

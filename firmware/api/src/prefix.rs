@@ -1,4 +1,4 @@
-//! The version in front of a path: `/v1.47/services` is `/services`.
+//! The API version prefix: `/v1.47/services` is routed as `/services`.
 
 use axum::{extract::Request, http::Uri};
 use bramble_control::ControlError;
@@ -35,7 +35,7 @@ pub(crate) fn strip(mut request: Request) -> Result<Request, ControlError> {
     Ok(request)
 }
 
-/// `/v1.47/x` as `1.47` and `/x`.
+/// Splits `/v1.47/x` into `1.47` and `/x`.
 fn split(path: &str) -> Option<(&str, &str)> {
     let after = path.strip_prefix("/v")?;
     let slash = after.find('/')?;

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::connections::{Client, Connections};
 
-/// How long to wait after `accept` failed (no more file descriptors) before trying again.
+/// The delay before retrying a failed `accept`, such as after running out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Root and the socket's group may use it, as with Docker's.
 const SOCKET_MODE: u32 = 0o660;
@@ -26,24 +26,24 @@ const SOCKET_MODE: u32 = 0o660;
 /// The socket cannot be served.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// A program already answers there.
+    /// Another process is already listening on the socket.
     #[error("{path} is in use by another daemon", path = path.display())]
     InUse {
-        /// The socket.
+        /// The socket's path.
         path: PathBuf,
     },
-    /// The operating system refuses.
+    /// The socket could not be set up.
     #[error("cannot listen on {path}", path = path.display())]
     Listen {
-        /// The socket.
+        /// The socket's path.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
 }
 
-/// A socket that listens. Dropping it removes its file, unless another process goes on listening.
+/// A listening socket. Dropping it removes its file, unless another process inherits the listener.
 #[derive(Debug)]
 pub struct Socket {
     listener: UnixListener,
@@ -118,7 +118,7 @@ impl Socket {
         self.rests.cancel();
     }
 
-    /// The listener, for the standard input of the process that takes this one's place.
+    /// Duplicates the listener, to pass as standard input to the process that replaces this one.
     ///
     /// # Errors
     /// If this process has too many files open.
@@ -145,7 +145,7 @@ fn inherited(path: &Path) -> Option<std::os::unix::net::UnixListener> {
     is_ours.then_some(listener)
 }
 
-/// Which process is at the other end, if it can be seen from here.
+/// Identifies the peer process, if it is visible in this PID namespace.
 fn process(stream: &UnixStream) -> i32 {
     stream.peer_cred().ok().and_then(|peer| peer.pid()).unwrap_or(0)
 }

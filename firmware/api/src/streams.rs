@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 /// The content type of Docker's streams of JSON lines.
 pub(crate) const JSON: &str = "application/json";
-/// The content type of Bramble's own.
+/// The content type of Bramble's own streams.
 pub(crate) const NDJSON: &str = "application/x-ndjson";
 
 /// Responds with a stream that cannot fail.

@@ -1,4 +1,4 @@
-//! `/swarm`, and the routes through which nodes ask the leader about joining.
+//! `/swarm`, and the leader's internal routes for joining nodes.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub(crate) fn routes() -> Routes {
     Routes::on(Target::Leader)
         .read("/swarm", get(inspect))
         .change("/swarm/update", post(update))
-        // Read-only clients must not get it.
+        // Read-only clients must not get the unlock key.
         .change("/swarm/unlockkey", get(unlock_key))
         .change("/bramble/keys", post(rotate_keys))
         .change("/bramble/swarm/claims/{id}", post(claim))

@@ -1,4 +1,4 @@
-//! `/_ping`, `/version` and `/info`: the engine itself.
+//! `/_ping`, `/version` and `/info`: information about the engine.
 
 mod json;
 
@@ -38,7 +38,7 @@ async fn ping(State(control): State<Arc<Control>>) -> Response {
     };
     let headers = [
         ("Swarm", HeaderValue::from_static(swarm)),
-        // The classic one: there is no BuildKit.
+        // Advertise the classic builder, because BuildKit is not supported.
         ("Builder-Version", HeaderValue::from_static("1")),
         ("Cache-Control", HeaderValue::from_static("no-cache, no-store, must-revalidate")),
         ("Pragma", HeaderValue::from_static("no-cache")),
@@ -51,7 +51,7 @@ async fn version(State(control): State<Arc<Control>>) -> Json<Value> {
     Json(json::version(&control.node.facts()))
 }
 
-/// There are none, and none can be installed.
+/// Plugins are not supported, so the list is always empty.
 async fn plugins() -> Json<Value> {
     Json(Value::Array(Vec::new()))
 }

@@ -36,7 +36,7 @@ async fn list(
     filters.check_words("desired-state", &["running", "shutdown", "accepted", "remove"])?;
     let state = control.cluster.state();
     let (now, has_waits) = ((control.cluster.now)(), parameters.flag("waits"));
-    // Ten thousand take a second.
+    // Listing 10,000 tasks takes about a second, so this runs on a blocking thread.
     Ok(bramble_threads::blocking(move || {
         let tasks = state.tasks().values().filter(|task| is_admitted(&state, &filters, task));
         let tasks: Vec<&bramble_cluster::Task> = tasks.map(AsRef::as_ref).collect();
@@ -78,12 +78,12 @@ fn is_admitted(state: &ClusterState, filters: &Filters, task: &bramble_cluster::
         && filters.admits("desired-state", |value| is_desired(task.desired, value))
         && filters.admits("_up-to-date", |value| (value == "true") == is_current())
         && filters.admits("runtime", |value| value == "container")
-        // Tasks have no labels of their own: `docker stack ps` means those of their service.
+        // Tasks have no labels of their own: `docker stack ps` filters by the service's labels.
         && filters.admits_labels("label", labels)
 }
 
-/// Whether an update of the service would leave the task alone: one that went back half-way leaves those
-/// that it had not reached.
+/// Whether a task matches its service's current specification. After a partial update is rolled
+/// back, this includes the tasks that the update never reached.
 fn is_up_to_date(service: &Service, task: &bramble_cluster::Task) -> bool {
     let wanted = &service.spec.task;
     let runs_the_same = || {
@@ -91,12 +91,12 @@ fn is_up_to_date(service: &Service, task: &bramble_cluster::Task) -> bool {
         let placement = wanted.placement.clone();
         TaskSpec { placement, ..TaskSpec::clone(&task.spec) } == **wanted
     };
-    // A job runs again though it is the same.
+    // A job is rerun even if its specification is unchanged.
     service.spec_version == task.spec_version || (!service.spec.mode.is_job() && runs_the_same())
 }
 
 fn is_desired(desired: DesiredState, asked: &str) -> bool {
-    // Docker's `accepted` is a step on the way to running that Bramble's planner does not need.
+    // Docker's `accepted` is an intermediate state that Bramble skips, so it matches `running`.
     word(desired) == asked || (asked == "accepted" && desired == DesiredState::Running)
 }
 

@@ -1,4 +1,4 @@
-//! Serving connections from elsewhere, by TLS.
+//! Serves remote connections over TLS.
 
 use std::{
     convert::Infallible,
@@ -25,13 +25,13 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::connections::{Client, Connections, Opened};
 
-/// How long to wait after `accept` failed (no more file descriptors) before trying again.
+/// The delay before retrying a failed `accept`, such as after running out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 
-/// The next connection.
+/// Accepts the next connection, and retries on errors.
 pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
@@ -42,8 +42,8 @@ pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     }
 }
 
-/// Serves everybody whose address `is_welcome`, until the returned future is dropped. Plain HTTP is
-/// redirected to HTTPS.
+/// Serves the clients whose address passes `is_welcome`, until the returned future is dropped.
+/// Plain HTTP is redirected to HTTPS.
 pub async fn serve_tls(
     listener: TcpListener,
     config: Arc<ServerConfig>,

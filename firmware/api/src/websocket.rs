@@ -29,7 +29,7 @@ const BUFFER_BYTES: usize = 64 * 1_024;
 /// The size limit of a client's message.
 const MESSAGE_BYTES: usize = 16 * 1_024 * 1_024;
 
-/// Whether a request asks for a WebSocket.
+/// Whether a request is a WebSocket upgrade.
 pub(crate) fn is_asked_for(headers: &HeaderMap) -> bool {
     let upgrade = headers.get(header::UPGRADE);
     upgrade.is_some_and(|upgrade| upgrade.as_bytes().eq_ignore_ascii_case(b"websocket"))
@@ -133,7 +133,7 @@ mod tests {
         })?)
     }
 
-    /// A connection that has become a WebSocket, and the answer's head.
+    /// Opens a WebSocket, and returns the connection and the response headers.
     async fn connect() -> (DuplexStream, String) {
         let (mut near, far) = duplex(1_024);
         let router = Router::new().route("/ws", get(echo));

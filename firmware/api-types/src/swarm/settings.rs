@@ -143,7 +143,7 @@ mod tests {
             "Dispatcher": {"HeartbeatPeriod": 10_000_000_000_u64},
             "CAConfig": {"NodeCertExpiry": 7_200_000_000_000_u64, "ExternalCAs": null},
         });
-        apply(&requested(first), &mut spec).expect("all of it is known");
+        apply(&requested(first), &mut spec).expect("all fields are supported");
         assert_eq!(spec.certificate_lifetime, Some(Duration::from_secs(7_200)));
         apply(&requested(json!({"Dispatcher": {"HeartbeatPeriod": 0}})), &mut spec).expect("known");
         let shown = shown(&spec);

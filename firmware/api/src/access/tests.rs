@@ -65,7 +65,10 @@ async fn read_only_clients_cannot_make_changes() {
         assert_eq!(ask("GET", "/services/web").await.status, 200);
         let swarm = ask("GET", "/swarm").await;
         assert_eq!(swarm.status, 200);
-        assert!(!String::from_utf8_lossy(&swarm.body).contains("BRMTKN"), "it could let itself in");
+        assert!(
+            !String::from_utf8_lossy(&swarm.body).contains("BRMTKN"),
+            "it could grant itself access"
+        );
         for (method, path) in [
             ("DELETE", "/services/web"),
             ("POST", "/services/create"),

@@ -1,4 +1,4 @@
-//! The routes about backup targets and the protection that they give.
+//! Routes for backup targets and backup coverage.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -14,7 +14,7 @@ use crate::parameters::is_true;
 const IGNORED: [&str; 6] = ["version", "rm", "forcerm", "buildid", "session", "isolation"];
 /// Repeatable parameters.
 const MANY: [&str; 2] = ["t", "extrahosts"];
-/// A request of the classic builder.
+/// The `version` that selects the classic builder.
 const CLASSIC: &str = "1";
 
 /// A parsed build request.

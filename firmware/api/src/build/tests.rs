@@ -10,9 +10,9 @@ fn context(files: &[(&str, &str)]) -> Vec<u8> {
         let mut header = tar::Header::new_gnu();
         header.set_size(content.len() as u64);
         header.set_mode(0o644);
-        archive.append_data(&mut header, path, content.as_bytes()).expect("memory takes it");
+        archive.append_data(&mut header, path, content.as_bytes()).expect("in-memory write");
     }
-    archive.into_inner().expect("memory takes it")
+    archive.into_inner().expect("in-memory write")
 }
 
 fn lines(body: &[u8]) -> Vec<Value> {
@@ -22,7 +22,7 @@ fn lines(body: &[u8]) -> Vec<Value> {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-async fn an_image_is_built_named_and_found_again() {
+async fn a_built_image_is_tagged_and_can_be_inspected() {
     let world = World::new(1);
     let board = world.board(1);
     let file = "FROM scratch\nARG V=1\nENV A=$V\nLABEL a=b\nCMD [\"/program\"]\n";
@@ -67,7 +67,7 @@ async fn a_build_uses_a_base_image_from_another_node() {
     assert!(!String::from_utf8_lossy(&built.body).contains("Pulling"), "{told:?}");
     let here = world.board(2).get("/images/base/json?node=board2").await.json();
     assert_eq!(here["Config"]["Env"][1], "A=1", "{here}");
-    // As containers do.
+    // Fetch the image the way container creation does.
     assert!(bring(&world.control(3), "app").await.is_some());
     assert_eq!(world.board(3).get("/images/app/json?node=board3").await.status, 200);
     // A tag moved on another node replaces a fetched copy, but not a locally built image.
@@ -93,14 +93,14 @@ async fn serve(files: &'static [(&str, &[(&str, &str)])]) -> std::net::SocketAdd
             let path = request.split(' ').nth(1).unwrap_or_default();
             let found = files.iter().find(|(known, _)| *known == path);
             let (status, body) = match found {
-                // A file of its own, or an archive of several.
+                // Serve a single unnamed file as it is, and named files as an archive.
                 Some((_, [("", text)])) => (200, text.as_bytes().to_vec()),
                 Some((_, files)) => (200, context(files)),
                 None => (404, Vec::new()),
             };
             let head = format!("HTTP/1.1 {status} x\r\nContent-Length: {}\r\n\r\n", body.len());
             let answer = [head.into_bytes(), body].concat();
-            stream.write_all(&answer).await.expect("whoever asked listens");
+            stream.write_all(&answer).await.expect("the requester is listening");
         }
     });
     address
@@ -167,10 +167,10 @@ async fn invalid_builds_are_rejected_with_a_reason() {
     let told = lines(&missing.body);
     assert_eq!(
         told[0]["stream"], "Step 1/1 : FROM localhost:1/none\nPulling localhost:1/none:latest\n",
-        "a quiet client hears what went before"
+        "a quiet client gets the earlier output"
     );
     assert_eq!(told[1]["errorDetail"]["code"], 1);
-    let error = told[1]["error"].as_str().expect("a text");
+    let error = told[1]["error"].as_str().expect("a string");
     assert!(error.contains("registry localhost:1 cannot be reached"), "{error}");
     for path in ["/grpc", "/session"] {
         assert_eq!(board.post(path, &Value::Null).await.status, 501);

@@ -45,7 +45,7 @@ impl Hold {
         (Self { place, end, _held: held }, released)
     }
 
-    /// Returns when the connection must not be used any more.
+    /// Waits until the connection must be closed.
     pub(crate) async fn ended(&self) {
         self.end.cancelled().await;
     }
@@ -55,7 +55,7 @@ impl Hold {
         self.end.clone()
     }
 
-    /// The connection is in use.
+    /// Records stream activity on the connection.
     pub(crate) fn note(&self) {
         self.place.note(Doing::Streaming);
     }

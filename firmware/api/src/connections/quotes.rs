@@ -1,5 +1,5 @@
-//! Quotes in the first line of a connection. `curl` sends JSON there as people write it
-//! (`?filters={"status":["running"]}`), and Docker's engine reads it; the HTTP library refuses it.
+//! Escapes double quotes in a connection's first request line. `curl` sends JSON in a query
+//! unescaped (`?filters={"status":["running"]}`). Docker Engine accepts that, but hyper rejects it.
 
 use std::{
     io::{self, IoSlice},
@@ -9,10 +9,10 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Bytes that are read at a time until the first line has ended.
+/// The read size until the end of the first line.
 const READ_BYTES: usize = 4_096;
 
-/// A stream that is read with `%22` for every quote in its first line.
+/// A stream that replaces each double quote in its first line with `%22`.
 #[derive(Debug)]
 pub(super) struct Quoted<S> {
     stream: S,
@@ -95,10 +95,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn quotes_are_escaped_in_the_first_line_alone() {
+    async fn quotes_are_escaped_only_in_the_first_line() {
         let sent = b"GET /a?b={\"c\":1} HTTP/1.1\r\nD: \"e\"\r\n\r\n";
         let mut read = String::new();
-        Quoted::new(sent.as_slice()).read_to_string(&mut read).await.expect("a text");
+        Quoted::new(sent.as_slice()).read_to_string(&mut read).await.expect("a string");
         assert_eq!(read, "GET /a?b={%22c%22:1} HTTP/1.1\r\nD: \"e\"\r\n\r\n");
     }
 }

@@ -15,14 +15,14 @@ use super::{Client, Limits};
 /// A stream that has written within this time is never evicted.
 const QUIET_AFTER: Duration = Duration::from_secs(10);
 
-/// Names a connection.
+/// Identifies a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Number(u64);
 
 /// A connection's activity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Doing {
-    /// It waits for a request, the first or the next.
+    /// It is waiting for a request.
     Waiting,
     /// It is handling a request.
     Answering,
@@ -38,12 +38,12 @@ pub(super) struct Full;
 struct Entry {
     client: Client,
     doing: Doing,
-    /// Since when, or when the stream last wrote something.
+    /// When the activity started, or when the stream last wrote data.
     since: Instant,
     end: CancellationToken,
 }
 
-/// Every connection of a listener.
+/// The table of a listener's open connections.
 #[derive(Debug)]
 pub(super) struct Register {
     limits: Limits,
@@ -90,7 +90,7 @@ impl Register {
         Ok(())
     }
 
-    /// A connection has got a request.
+    /// Records the start of a request.
     pub(super) fn begin(&mut self, number: Number, doing: Doing, now: Instant) -> Result<(), Full> {
         let Some(entry) = self.entries.get(&number) else { return Err(Full) };
         if doing == Doing::Streaming {
@@ -115,7 +115,7 @@ impl Register {
         }
     }
 
-    /// A connection has ended.
+    /// Unregisters a closed connection.
     pub(super) fn leave(&mut self, number: Number) {
         self.entries.remove(&number);
     }
@@ -173,7 +173,7 @@ mod tests {
 
         fn enter(&mut self, process: i32, second: u64) -> (Number, CancellationToken) {
             let now = self.at(second);
-            self.register.enter(Client::Process(process), now).expect("there is room")
+            self.register.enter(Client::Process(process), now).expect("below the limit")
         }
 
         fn begin(&mut self, number: Number, doing: Doing, second: u64) -> Result<(), Full> {
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_with_too_many_connections_loses_its_own() {
+    fn a_client_over_its_limit_evicts_its_own_connections() {
         let mut test = Test::new();
         let (_, other) = test.enter(1, 0);
         let own: Vec<_> = (0..5).map(|second| test.enter(2, second)).collect();

@@ -17,7 +17,7 @@ struct Served {
 
 impl Served {
     async fn start() -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let socket = Socket::bind(&folder.path().join("api.sock")).await.expect("a socket");
         let serving = tokio::spawn(async move {
             socket.serve(World::new(1).router(1)).await;
@@ -43,7 +43,11 @@ impl Served {
         stream.write_all(request.as_bytes()).await.expect("it is sent");
         let mut answer = Vec::new();
         while !answer.windows(4).any(|end| end == b"\r\n\r\n") {
-            assert_ne!(stream.read_buf(&mut answer).await.expect("an answer"), 0, "it was cut off");
+            assert_ne!(
+                stream.read_buf(&mut answer).await.expect("a response"),
+                0,
+                "it was cut off"
+            );
         }
         (stream, String::from_utf8(answer).expect("text"))
     }
@@ -87,14 +91,14 @@ async fn idle_event_streams_do_not_block_requests() {
 }
 
 #[tokio::test]
-async fn a_first_request_that_never_ends_is_cut_off() {
+async fn an_incomplete_first_request_times_out() {
     let served = Served::start().await;
     let mut stream = served.connect().await;
     stream.write_all(b"GET /_ping HTTP/1.1\r\nHost: ").await.expect("it is sent");
     while stream.write_all(b"x").await.is_ok() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert_eq!(stream.read(&mut [0]).await.unwrap_or(0), 0, "it got no answer");
+    assert_eq!(stream.read(&mut [0]).await.unwrap_or(0), 0, "it got no response");
 }
 
 #[tokio::test]
@@ -108,16 +112,16 @@ async fn a_connection_is_kept_for_the_next_request() {
 }
 
 #[tokio::test]
-async fn a_connection_that_has_ended_is_closed_on_this_side_too() {
+async fn the_server_closes_a_connection_after_the_client_does() {
     let (mut client, stream) = tokio::io::duplex(4_096);
     let router = World::new(1).router(1);
     let serving = Connections::default().serve(stream, Client::Process(0), router);
     let serving = tokio::spawn(serving);
     let request = b"GET /_ping HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\r\n";
     client.write_all(request).await.expect("it is sent");
-    client.read_to_end(&mut Vec::new()).await.expect("an answer");
+    client.read_to_end(&mut Vec::new()).await.expect("a response");
     let ended = tokio::time::timeout(Duration::from_secs(5), serving).await;
-    ended.expect("its place is given back").expect("no panic");
+    ended.expect("its slot is released").expect("no panic");
 }
 
 #[test]
@@ -131,7 +135,7 @@ fn ipv6_clients_are_grouped_by_prefix() {
 
 #[tokio::test]
 async fn requests_after_leaving_reach_the_restarted_daemon() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let path = folder.path().join("api.sock");
     let socket = std::sync::Arc::new(Socket::bind(&path).await.expect("a socket"));
     let serving = std::sync::Arc::clone(&socket);
@@ -139,7 +143,7 @@ async fn requests_after_leaving_reach_the_restarted_daemon() {
     let mut idle = UnixStream::connect(&path).await.expect("it listens");
     idle.write_all(b"GET /_ping HTTP/1.1\r\nHost: docker\r\n\r\n").await.expect("it is sent");
     let mut answer = [0; 12];
-    idle.read_exact(&mut answer).await.expect("an answer");
+    idle.read_exact(&mut answer).await.expect("a response");
     assert_eq!(&answer, b"HTTP/1.1 200");
     socket.rest();
     let mut rest = Vec::new();

@@ -1,4 +1,4 @@
-//! A response body that reports its progress and completion to the register.
+//! A response body that reports its progress and completion to the connection table.
 
 use std::{
     fmt,

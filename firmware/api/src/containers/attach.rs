@@ -145,7 +145,7 @@ impl Wanted {
     }
 }
 
-/// Until the container has ended, or the client has gone or detached.
+/// Copies the streams until the container exits, or the client disconnects or detaches.
 async fn converse(
     mut conversation: Conversation,
     wanted: Wanted,

@@ -35,7 +35,7 @@ fn status(change: Change) -> StatusCode {
     }
 }
 
-/// The signal that a request names; none is the container's own.
+/// The requested signal; `None` selects the default.
 fn signal(parameters: &Parameters) -> Result<Option<i32>, ControlError> {
     let text = parameters.non_empty("signal");
     let number = |text| {
@@ -75,7 +75,7 @@ pub(super) async fn restart(
     let subject = Subject::find(&control, &name)?;
     match &subject.kind {
         Kind::Standalone(it) => control.engine.restart(it.id, signal, seconds).await?,
-        // The cluster replaces it.
+        // Stopping is enough, because the cluster replaces the task.
         Kind::Task(_) => drop(subject.stop(&control, signal, seconds).await?),
     }
     Ok(StatusCode::NO_CONTENT)

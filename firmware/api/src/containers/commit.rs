@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_come_last() {
+    fn changes_are_applied_last() {
         let changes = ["ENV A=c".to_owned(), "USER web".to_owned()];
         let changed = committed(json!({"Env": ["A=b"]}), json!({"User": "db"}), &changes);
         assert_eq!((&changed["Env"], &changed["User"]), (&json!(["A=c"]), &json!("web")));

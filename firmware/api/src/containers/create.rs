@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_image_runs_for_every_way_to_write_its_platform() {
+    fn an_image_matches_every_spelling_of_its_platform() {
         let has = Platform { os: "linux".to_owned(), architecture: "arm64".to_owned() };
         for wanted in ["linux/arm64", "linux/arm64/v8", "linux/aarch64", "arm64", "aarch64"] {
             assert!(check_platform("nginx", &has, wanted).is_ok(), "{wanted}");

@@ -6,7 +6,7 @@ use bramble_containers::{Checkup, Health, Probe};
 use bramble_control::Control;
 use serde_json::{Value, json};
 
-/// Docker's word for it.
+/// Docker's name for a health status.
 pub(super) const fn word(health: Health) -> &'static str {
     match health {
         Health::Untested => "none",

@@ -56,7 +56,7 @@ pub(super) struct Listed {
     /// When it entered its current state.
     pub(super) since: Timestamp,
     pub(super) state: &'static str,
-    /// How it ended, if it did.
+    /// Its exit code, if it has exited.
     pub(super) exit_code: Option<i32>,
     pub(super) labels: Labels,
     /// Its endpoints, by network.
@@ -238,7 +238,7 @@ fn is_named(name: &str, pattern: &str) -> bool {
     }
 }
 
-/// Whether both names mean the same: `alpine` is `alpine:latest`.
+/// Whether two references are equivalent, such as `alpine` and `alpine:latest`.
 fn is_same_image(name: &str, other: &str) -> bool {
     let full = |name: &str| name.parse::<ImageName>().ok().map(|name| name.to_string());
     name == other || full(name).is_some_and(|name| Some(name) == full(other))
@@ -250,11 +250,11 @@ fn is_digest(digest: &str, value: &str) -> bool {
     hex.len() >= 4 && found.starts_with(hex)
 }
 
-/// The networks of a task by name, and its place on each.
+/// A task's endpoints, by network name.
 fn networks(map: &NetworkMap, task: &AssignedTask) -> BTreeMap<String, Value> {
     let builtin = match task.spec.network() {
         ContainerNetwork::Own if !task.attachments.is_empty() => None,
-        // A task without an address uses the host network, because the cluster has no other yet.
+        // A task has no address until the cluster has networks, and uses the host network.
         ContainerNetwork::Own | ContainerNetwork::Board => builtin::find("host"),
         ContainerNetwork::Nothing => builtin::find("none"),
     };
@@ -334,13 +334,13 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_one_line_with_its_words_apart() {
+    fn command_arguments_with_spaces_are_quoted() {
         let words = ["sh", "-c", "echo a", "b"].map(str::to_owned);
         assert_eq!(command_line(&words), "sh -c 'echo a' b");
     }
 
     #[test]
-    fn names_are_found_by_a_part_or_by_their_ends() {
+    fn name_filters_match_substrings_and_anchors() {
         for (pattern, is_found) in [
             ("b-1", true),
             ("/web-1", true),

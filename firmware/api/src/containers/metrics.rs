@@ -22,7 +22,7 @@ const LABELS: [(&str, &str); 6] = [
 const STATES: [(&str, &str); 4] =
     [("running", "R"), ("sleeping", "SI"), ("stopped", "Tt"), ("uninterruptible", "D")];
 
-/// Counters of interfaces, in the order in which they are read.
+/// The network interface counters, in the order in which they are read.
 const TRAFFIC: [(&str, &str); 8] = [
     ("receive_bytes", "Bytes received."),
     ("receive_packets", "Packets received."),

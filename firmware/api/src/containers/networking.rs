@@ -6,7 +6,7 @@ use bramble_api_types::builtin;
 use bramble_engine::{Container, Networks};
 use serde_json::{Value, json};
 
-/// The networks of a container by name, and its place on each.
+/// A container's endpoints, by network name.
 pub(super) fn networks(networks: &Networks, container: &Container) -> BTreeMap<String, Value> {
     if let Some(builtin) = builtin::find(&container.host.network_mode)
         && matches!(builtin.name, "host" | "none")

@@ -1,5 +1,5 @@
-//! `/containers/{id}/stats`: what a container uses, in the shape from which Docker's client computes
-//! percentages.
+//! `/containers/{id}/stats`: a container's resource usage, in the format from which Docker's client
+//! computes percentages.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +29,7 @@ const ONCE: Duration = Duration::from_millis(500);
 /// One usage sample.
 #[derive(Debug, Clone, Default)]
 struct Look {
-    /// When; `None` if there was none.
+    /// The sampling time; `None` for an empty sample.
     at: Option<Timestamp>,
     usage: Usage,
 }
@@ -203,7 +203,7 @@ mod tests {
 
     use super::*;
 
-    /// As `docker stats` computes it (cli/command/container/stats_helpers.go).
+    /// The formula of `docker stats` (cli/command/container/stats_helpers.go).
     fn cpu_percent(stats: &Value) -> f64 {
         let number = |path: &str| stats.pointer(path).and_then(Value::as_f64).unwrap_or(0.0);
         let used = number("/cpu_stats/cpu_usage/total_usage")

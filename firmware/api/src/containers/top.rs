@@ -19,7 +19,7 @@ use crate::{error::ApiError, parameters::Parameters};
 const USUAL: &str = "-ef";
 /// The columns of `ps -ef`.
 const FULL: [&str; 8] = ["user", "pid", "ppid", "c", "stime", "tty", "time", "cmd"];
-/// Those of `ps aux`.
+/// The columns of `ps aux`.
 const BY_USER: [&str; 11] =
     ["user", "pid", "%cpu", "%mem", "vsz", "rss", "tty=TTY", "stat", "start", "time", "command"];
 
@@ -52,13 +52,13 @@ pub(super) async fn top(
     Ok(Json(json!({"Titles": titles, "Processes": rows})))
 }
 
-/// Reads the arguments of `ps`.
+/// Parses `ps` arguments into columns.
 fn columns(arguments: &str) -> Result<Vec<Column>, ControlError> {
     let mut names: Vec<&str> = Vec::new();
     let mut words = arguments.split_whitespace();
     while let Some(word) = words.next() {
         let options = word.trim_start_matches('-');
-        // `-eo pid,cmd`, `-opid`, `-o pid -o cmd`: all behind an `o` names columns.
+        // Column names follow `o`, as in `-eo pid,cmd`, `-opid` and `-o pid -o cmd`.
         if let Some((_, list)) = options.split_once('o') {
             let list = if list.is_empty() { words.next().unwrap_or_default() } else { list };
             names.extend(list.trim_start_matches('=').split(',').filter(|name| !name.is_empty()));
@@ -82,7 +82,7 @@ fn unknown(word: &str) -> ControlError {
     ControlError::BadRequest(message)
 }
 
-/// The column of a name, which may bring its own title: `pid=NUMBER`.
+/// Looks up a column by name, with an optional custom title: `pid=NUMBER`.
 fn column(name: &str, is_full: bool) -> Result<Column, ControlError> {
     let (name, own) = name.split_once('=').map_or((name, None), |(name, own)| (name, Some(own)));
     let (title, value): (&str, fn(&Process, &Board) -> String) = match name {
@@ -134,7 +134,7 @@ fn memory_share(process: &Process, board: &Board) -> f64 {
     f64::from(u32::try_from(parts).unwrap_or(u32::MAX)) / 10.0
 }
 
-/// `pts/0` and its like; `?` is none.
+/// The controlling terminal, such as `pts/0`, or `?` if there is none.
 fn terminal(process: &Process) -> String {
     let (major, minor) = ((process.terminal >> 8) & 0xfff, process.terminal & 0xff);
     match major {
@@ -145,7 +145,7 @@ fn terminal(process: &Process) -> String {
     }
 }
 
-/// The time of day in UTC, or the date of what is older than a day.
+/// The start time in UTC, or the date if the process is more than a day old.
 fn started(process: &Process, board: &Board) -> String {
     let at = i64::try_from(process.started_at.as_millis()).ok();
     let at = at.and_then(|at| jiff::Timestamp::from_millisecond(at).ok()).unwrap_or_default();
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_those_of_ps() {
+    fn columns_match_ps() {
         let full = "33 70 1 10 00:16 pts/3 00:01:30 nginx -g daemon off;";
         assert_eq!(shown("-ef"), ("UID PID PPID C STIME TTY TIME CMD".to_owned(), full.to_owned()));
         let titles = "USER PID %CPU %MEM VSZ RSS TTY STAT START TIME COMMAND";

@@ -1,4 +1,4 @@
-//! Secrets and configs as clients ask for them. Bodies are written as `docker` 28.2 writes them.
+//! Tests of the secret and config endpoints, with the request bodies of `docker` 28.2.
 
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ async fn create(board: &Client, noun: &str, name: &str) -> String {
     answer.json()["ID"].as_str().expect("an id").to_owned()
 }
 
-/// A service with a secret, as the client writes it.
+/// A service with a secret, as Docker's client sends it.
 fn with_secret(id: &str) -> Value {
     let mut spec = web();
     spec["TaskTemplate"]["ContainerSpec"]["Secrets"] = json!([{
@@ -58,7 +58,7 @@ async fn invalid_secrets_get_dockers_errors() {
         let answer = board.post("/secrets/create", &request).await;
         let message = answer.message();
         assert_eq!(answer.status, status, "{message}");
-        assert!(message.contains(words), "`{message}` should say `{words}`");
+        assert!(message.contains(words), "`{message}` should contain `{words}`");
     }
     let path = format!("/secrets/key/update?version={}", world.state().version());
     let renamed = board.post(&path, &json!({"Name": "other"})).await;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use crate::fixture::{Following, World, create, node_id, web};
 
 async fn next(events: &mut Following) -> Value {
-    let line = events.line().await.expect("it goes on");
+    let line = events.line().await.expect("the stream continues");
     serde_json::from_str(&line).expect("JSON")
 }
 
@@ -12,7 +12,7 @@ async fn next(events: &mut Following) -> Value {
 async fn new_events_are_streamed() {
     let world = World::new(2);
     let past = world.board(1).get("/events?until=1000").await;
-    assert!(past.body.is_empty(), "nothing is kept of the past");
+    assert!(past.body.is_empty(), "no history is kept");
     let mut events = world.board(1).follow("/events").await;
     let id = create(&world.board(1), &web()).await;
     let created = next(&mut events).await;
@@ -35,7 +35,7 @@ async fn new_events_are_streamed() {
 }
 
 #[tokio::test]
-async fn events_are_narrowed_by_type_and_name() {
+async fn events_are_filtered_by_type_and_name() {
     let world = World::new(1);
     let filters = "%7B%22type%22:[%22service%22],%22service%22:[%22other%22]%7D";
     let mut events = world.board(1).follow(&format!("/events?filters={filters}")).await;

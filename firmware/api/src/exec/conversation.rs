@@ -17,7 +17,7 @@ use crate::{
     hijack::Line,
 };
 
-/// Bytes that are read at once.
+/// The size of one read.
 const PIECE: usize = 32 * 1_024;
 /// The limit on output drained after exit, which covers a full pipe buffer.
 const LAST_BYTES: usize = 1_024 * 1_024;
@@ -35,13 +35,13 @@ pub(super) struct Streams {
     terminal: Option<TerminalStream>,
 }
 
-/// Streams whose program does not run yet.
+/// The streams of a process that has not started yet.
 pub(super) enum Preparation {
     Ready(Streams),
     Terminal(Terminal),
 }
 
-/// Makes the streams that a client wants to have.
+/// Creates the streams that the client requested.
 pub(super) fn prepare(asked: &Create) -> io::Result<(ExecIo, Preparation)> {
     if asked.tty {
         let (io, terminal) = ExecIo::terminal()?;
@@ -67,7 +67,7 @@ pub(super) fn prepare(asked: &Create) -> io::Result<(ExecIo, Preparation)> {
 }
 
 impl Preparation {
-    /// The streams, once the program runs.
+    /// Returns the streams. Call it after the process has started.
     pub(super) fn finish(self) -> io::Result<Streams> {
         let terminal = match self {
             Self::Ready(streams) => return Ok(streams),
@@ -132,7 +132,7 @@ pub(super) async fn converse(streams: Streams, client: Option<Line>, is_framed: 
         while let Some(terminal) = &terminal {
             let size = *sizes.borrow_and_update();
             if let Some(size) = size {
-                // It may have ended.
+                // The process may have exited.
                 let _ = terminal.resize(size);
             }
             if sizes.changed().await.is_err() {
@@ -150,7 +150,7 @@ pub(super) async fn converse(streams: Streams, client: Option<Line>, is_framed: 
     show(&mut sources, None::<Line>, is_framed, exec).await;
 }
 
-/// Passes on what the program writes, to its end.
+/// Forwards the process's output until it exits.
 async fn show(
     sources: &mut Vec<Source>,
     mut client: Option<impl AsyncWrite + Unpin>,

@@ -34,7 +34,7 @@ async fn exec(world: &World, board: u8, line: &str, input: &[u8]) -> Said {
     let created = client.post(&format!("/containers/{container}/exec"), &asked).await;
     assert_eq!(created.status, 201, "{}", created.message());
     let id = created.json()["Id"].as_str().expect("an id").to_owned();
-    assert_eq!(record::node(&id), Some(node_id(2)), "it is the container's board's");
+    assert_eq!(record::node(&id), Some(node_id(2)), "it belongs to the container's node");
     let (head, said) = converse(world, board, &id, input).await;
     assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
     let inspected = client.get(&format!("/exec/{id}/json")).await.json();
@@ -42,9 +42,9 @@ async fn exec(world: &World, board: u8, line: &str, input: &[u8]) -> Said {
     Said { output, error, code: inspected["ExitCode"].clone() }
 }
 
-/// Starts an exec over a connection of its own; returns the head of the answer, and what came after it.
+/// Starts an exec on a new connection, and returns the response headers and the data after them.
 async fn converse(world: &World, board: u8, id: &str, input: &[u8]) -> (String, Vec<u8>) {
-    let stream = world.dial(node_id(board)).expect("a board");
+    let stream = world.dial(node_id(board)).expect("a node");
     let (mut listening, mut speaking) = tokio::io::split(stream);
     let head = format!(
         "POST /v1.45/exec/{id}/start HTTP/1.1\r\nHost: docker\r\n\
@@ -58,14 +58,14 @@ async fn converse(world: &World, board: u8, id: &str, input: &[u8]) -> (String, 
         let _ = speaking.shutdown().await;
     };
     let mut answer = Vec::new();
-    let heard = async { listening.read_to_end(&mut answer).await.expect("an answer") };
+    let heard = async { listening.read_to_end(&mut answer).await.expect("a response") };
     tokio::join!(said, heard);
-    let end = answer.windows(4).position(|end| end == b"\r\n\r\n").expect("a head") + 4;
+    let end = answer.windows(4).position(|end| end == b"\r\n\r\n").expect("response headers") + 4;
     let body = answer.split_off(end);
     (String::from_utf8(answer).expect("text"), body)
 }
 
-/// Output and error.
+/// Splits a multiplexed stream into stdout and stderr.
 fn unframed(mut bytes: &[u8]) -> (String, String) {
     let (mut output, mut error) = (Vec::new(), Vec::new());
     while let Some((header, rest)) = bytes.split_first_chunk::<HEADER_BYTES>() {
@@ -77,7 +77,7 @@ fn unframed(mut bytes: &[u8]) -> (String, String) {
         }
         bytes = rest;
     }
-    assert_eq!(bytes, b"", "no frame is cut off");
+    assert_eq!(bytes, b"", "no frame is truncated");
     let text = |bytes| String::from_utf8(bytes).expect("text");
     (text(output), text(error))
 }
@@ -91,7 +91,7 @@ async fn exec_streams_work_through_any_node() {
         let said = exec(&world, board, line, b"hello").await;
         let expected =
             Said { output: "HELLO".to_owned(), error: "oops\n".to_owned(), code: json!(3) };
-        assert_eq!(said, expected, "board {board}");
+        assert_eq!(said, expected, "node {board}");
     }
 }
 
@@ -110,7 +110,7 @@ async fn a_client_without_an_upgrade_receives_output() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-async fn megabytes_go_both_ways_at_once() {
+async fn large_streams_are_copied_in_both_directions_concurrently() {
     let world = boards();
     let input = "0123456789abcde\n".repeat(256 * 1_024);
     let said = exec(&world, 1, "cat", input.as_bytes()).await;
@@ -125,11 +125,11 @@ async fn a_background_child_does_not_delay_the_exit() {
     assert_eq!(said.code, json!(0));
     // The fixture started a real host process.
     let killed = std::process::Command::new("kill").arg(said.output.trim()).status();
-    assert!(killed.expect("it was there").success());
+    assert!(killed.expect("it existed").success());
 }
 
 #[tokio::test]
-async fn a_program_that_is_missing_ends_as_in_a_shell() {
+async fn a_missing_program_has_the_shell_exit_code() {
     let world = boards();
     let client = world.board(2);
     let container = containers::running().id;

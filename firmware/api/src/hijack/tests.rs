@@ -45,7 +45,7 @@ async fn an_upgraded_connection_is_bidirectional() {
         assert_eq!(heard, word.as_bytes());
     }
     stream.shutdown().await.unwrap();
-    assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0, "it ends when nothing more comes");
+    assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0, "it ends when the input does");
 }
 
 #[tokio::test]
@@ -67,28 +67,28 @@ async fn a_hijacked_connection_counts_towards_the_limit() {
     assert!(ask(&mut first, UPGRADE).await.contains(" 101 "));
     assert!(ask(&mut connect(&connections), UPGRADE).await.contains(" 503 "));
     drop(first);
-    // Its end is noticed a moment later.
+    // The server detects the disconnect asynchronously.
     for _ in 0..100 {
         if ask(&mut connect(&connections), UPGRADE).await.contains(" 101 ") {
             return;
         }
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
-    panic!("its place is lost");
+    panic!("its slot was not released");
 }
 
 #[tokio::test]
 async fn a_half_closed_client_reads_until_the_server_closes() {
     let ((mut client, near), (far, mut server)) = (duplex(8), duplex(8));
     let joined = tokio::spawn(join(near, far));
-    client.write_all(b"a question").await.expect("it is heard");
-    client.shutdown().await.expect("it is said");
+    client.write_all(b"a request").await.expect("received");
+    client.shutdown().await.expect("sent");
     let mut asked = String::new();
-    server.read_to_string(&mut asked).await.expect("a question");
-    server.write_all(b"an answer").await.expect("it is heard");
+    server.read_to_string(&mut asked).await.expect("a request");
+    server.write_all(b"a response").await.expect("received");
     drop(server);
     let mut answered = String::new();
-    client.read_to_string(&mut answered).await.expect("an answer");
-    assert_eq!((asked.as_str(), answered.as_str()), ("a question", "an answer"));
-    joined.await.expect("it ends though the client is there");
+    client.read_to_string(&mut answered).await.expect("a response");
+    assert_eq!((asked.as_str(), answered.as_str()), ("a request", "a response"));
+    joined.await.expect("it ends while the client is connected");
 }

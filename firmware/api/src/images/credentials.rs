@@ -27,7 +27,7 @@ use crate::error::ApiError;
 /// The header with credentials for all registries, since a build may pull from several.
 const REGISTRY_CONFIG: HeaderName = HeaderName::from_static("x-registry-config");
 
-/// The credentials that a request carries, if it does.
+/// The request's registry credentials, if any.
 pub(crate) fn of_request(headers: &HeaderMap) -> Option<Credentials> {
     read::<Credentials>(headers, &REGISTRY_AUTH).filter(|it| !it.is_nobody())
 }
@@ -49,7 +49,7 @@ fn read<T: DeserializeOwned>(headers: &HeaderMap, name: &HeaderName) -> Option<T
     serde_json::from_slice(&bytes).ok()
 }
 
-/// `POST /auth`: whether a registry takes these credentials.
+/// `POST /auth`: checks credentials with their registry.
 pub(super) async fn log_in(
     State(control): State<Arc<Control>>,
     Json(config): Json<Credentials>,

@@ -1,4 +1,4 @@
-//! `docker history`: how an image came to be, layer by layer.
+//! `docker history`: the build steps and layers of an image.
 
 use bramble_api_types::image::references;
 use bramble_control::images::catalog::CatalogImage;

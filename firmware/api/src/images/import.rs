@@ -1,4 +1,4 @@
-//! `docker import`: an image of an archive of files.
+//! `docker import`: creates an image from a file system archive.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use serde_json::json;
 use super::pull;
 use crate::{error::ApiError, messages, parameters::Parameters};
 
-/// `POST /images/create`: from a registry, or by `fromSrc=-` from the archive in the request.
+/// `POST /images/create`: pulls from a registry or, with `fromSrc=-`, imports the request body.
 pub(super) async fn create(
     State(control): State<Arc<Control>>,
     parameters: Parameters,

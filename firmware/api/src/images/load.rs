@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::{error::ApiError, messages, parameters::Parameters};
 
-/// Loads images and streams what happens, as lines of JSON.
+/// Loads images and streams progress as JSON lines.
 pub(super) async fn load(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
@@ -22,7 +22,7 @@ pub(super) async fn load(
     messages::answer(move |told| async move {
         let tell = move |step| {
             if !is_quiet && let Some(status) = describe(step) {
-                // Docker's client overwrites a line with the next one of its id.
+                // Docker's client overwrites the previous line with the same ID.
                 told.tell(json!({"id": "archive", "status": status, "progressDetail": {}}));
             }
         };

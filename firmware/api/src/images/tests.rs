@@ -16,7 +16,7 @@ fn archive_for(architecture: &str) -> Vec<u8> {
     let image = image.platform(Platform { os, architecture });
     let name: ImageName = "whoami".parse().expect("a name");
     let mut archive = Vec::new();
-    image.write_archive(&name, &mut archive).expect("memory takes it");
+    image.write_archive(&name, &mut archive).expect("in-memory write");
     archive
 }
 

@@ -21,14 +21,14 @@ async fn a_viewer_gets_a_snapshot_and_then_changes() {
         loop {
             let line: Value =
                 serde_json::from_str(&lines.line().await.expect("a line")).expect("it is JSON");
-            let put = line["put"].as_object().expect("what is new").clone();
-            assert!(!put.contains_key(&board), "it is as it was: {line}");
+            let put = line["put"].as_object().expect("only the changes").clone();
+            assert!(!put.contains_key(&board), "it is unchanged: {line}");
             if let Some((_, service)) = put.iter().find(|(key, _)| key.starts_with("service ")) {
                 return service["name"].clone();
             }
         }
     };
-    let name = tokio::time::timeout(Duration::from_secs(30), told).await.expect("it is told");
+    let name = tokio::time::timeout(Duration::from_secs(30), told).await.expect("reported");
     assert_eq!(name, "web");
 }
 

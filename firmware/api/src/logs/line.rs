@@ -76,7 +76,7 @@ impl Style {
     }
 }
 
-/// RFC 3339 with nine digits of a second, as Docker writes times before lines.
+/// Formats a log timestamp as Docker does: RFC 3339 with nine fractional digits.
 fn fixed(at: u64) -> String {
     let instant = jiff::Timestamp::from_nanosecond(i128::from(at)).unwrap_or_default();
     format!("{instant:.9}")
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_written_as_docker_writes_them() {
+    fn lines_use_the_docker_log_format() {
         let line = LogEntry {
             at_nanoseconds: 1_767_225_600_500_000_000,
             stream: LogStream::Error,
@@ -111,7 +111,7 @@ mod tests {
             is_partial: false,
         };
         let all = style(&["stdout", "stderr", "timestamps", "details"], true).expect("valid");
-        let written = all.write(Some(&source()), &line).expect("it is wanted");
+        let written = all.write(Some(&source()), &line).expect("requested");
         assert_eq!(
             String::from_utf8_lossy(&written),
             "2026-01-01T00:00:00.500000000Z com.docker.swarm.node.id=0000000000000000000000003,\

@@ -45,11 +45,11 @@ async fn logs_from_all_nodes_are_merged_in_order() {
 }
 
 #[tokio::test]
-async fn a_followed_log_ends_with_its_service_and_takes_new_tasks_in() {
+async fn a_followed_log_includes_new_tasks_and_ends_with_its_service() {
     let world = World::new(2);
     let id = create(&world.board(1), &web()).await;
     let first = world.run_task(id, 1, 1);
-    // The second task's id is known before it runs: ids are derived.
+    // Task IDs are deterministic, so the second task's ID is known before it runs.
     let second = TaskId::derive(id, 2, world.state().version().0);
     let mut board = FakeBoard::new(1);
     board.logs.insert(first, vec![line(1, "first")]);

@@ -1,4 +1,4 @@
-//! Metrics as Prometheus reads them: its text format, version 0.0.4.
+//! The Prometheus text exposition format, version 0.0.4.
 
 use std::{collections::BTreeMap, fmt::Write};
 
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metrics_of_one_name_stand_together_and_labels_are_escaped() {
+    fn metrics_are_grouped_by_name_and_labels_are_escaped() {
         let load = |board: &str, value| {
             Metric::gauge("node_load1", "Load.").with(&[("board", board), ("a", "")], value)
         };

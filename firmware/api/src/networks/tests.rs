@@ -1,4 +1,4 @@
-//! Networks as clients ask for them. Bodies are written as `docker` 28.2 writes them.
+//! Tests of the network endpoints, with the request bodies of `docker` 28.2.
 
 use std::net::IpAddr;
 
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::fixture::{Client, World, create, node, node_id, web, with};
 
-/// What `docker network create NAME` sends, without any flag.
+/// The request of `docker network create NAME` without flags.
 fn bare(name: &str) -> Value {
     json!({
         "Driver": "bridge", "Scope": "", "IPAM": {"Driver": "default", "Options": {}, "Config": []},
@@ -17,7 +17,7 @@ fn bare(name: &str) -> Value {
     })
 }
 
-/// The same with `--driver overlay` and one field more.
+/// The request with `--driver overlay` and one additional field.
 fn overlay(name: &str, field: &str, value: Value) -> Value {
     let mut request = bare(name);
     request["Driver"] = json!("overlay");
@@ -31,7 +31,7 @@ async fn create_network(board: &Client, request: &Value) -> String {
     answer.json()["Id"].as_str().expect("an id").to_owned()
 }
 
-/// The names of the networks that pass.
+/// The names of the networks that match the filters.
 async fn names(board: &Client, filters: &Value) -> Vec<String> {
     let filters: String = form_urlencoded::byte_serialize(filters.to_string().as_bytes()).collect();
     let answer = board.get(&format!("/networks?filters={filters}")).await;
@@ -80,7 +80,7 @@ async fn a_network_has_the_requested_settings() {
 async fn a_network_without_a_driver_is_local() {
     let world = World::new(2);
     let board = world.board(1);
-    // As docker-py writes a network without anything.
+    // The request that docker-py sends for a network without options.
     let python = json!({
         "Name": "two", "Driver": null, "Options": null, "IPAM": null, "CheckDuplicate": null,
     });
@@ -112,7 +112,7 @@ async fn a_network_without_a_driver_is_local() {
     assert_eq!(pruned, json!({"NetworksDeleted": ["two"]}));
 }
 
-/// `docker network create -d macvlan` as people know it.
+/// Covers the typical use of `docker network create -d macvlan`.
 #[tokio::test]
 async fn a_macvlan_network_is_created_as_in_docker() {
     let world = World::new(1);
@@ -173,7 +173,7 @@ async fn invalid_networks_are_rejected_without_changes() {
         let answer = board.post("/networks/create", &request).await;
         let message = answer.message();
         assert_eq!(answer.status, status, "{message}");
-        assert!(message.contains(words), "`{message}` should say `{words}`");
+        assert!(message.contains(words), "`{message}` should contain `{words}`");
     }
     assert_eq!(*world.state().networks(), before);
 }
@@ -196,7 +196,7 @@ async fn a_network_with_ipv6_shows_the_addresses_of_both_families() {
     let network = board.get("/networks/back").await.json();
     let container = &network["Containers"][task.to_string()];
     for (field, subnet) in [("IPv4Address", subnet(0)), ("IPv6Address", subnet(1))] {
-        let text = container[field].as_str().expect("a text");
+        let text = container[field].as_str().expect("a string");
         let ip = text.split_once('/').and_then(|(ip, _)| ip.parse().ok());
         assert!(ip.is_some_and(|ip| subnet.contains(ip)), "{field}: {container}");
     }
@@ -226,13 +226,13 @@ async fn encryption_needs_kernel_support_on_every_reachable_node() {
 }
 
 #[tokio::test]
-async fn options_that_do_nothing_are_named() {
+async fn ignored_options_cause_warnings() {
     let world = World::new(1);
     let options = json!({"com.docker.network.driver.mtu": "1400", "encrypted": "false"});
     let mut request = overlay("back", "Options", options);
     request["Colour"] = json!("red");
     let created = world.board(1).post("/networks/create", &request).await.json();
-    let warning = created["Warning"].as_str().expect("a text");
+    let warning = created["Warning"].as_str().expect("a string");
     assert!(warning.contains("Colour: it is ignored"), "{warning}");
     assert!(warning.contains("com.docker.network.driver.mtu: it is ignored"), "{warning}");
     let network = world.board(1).get("/networks/back").await.json();
@@ -240,7 +240,7 @@ async fn options_that_do_nothing_are_named() {
 }
 
 #[tokio::test]
-async fn a_list_is_narrowed_as_docker_does() {
+async fn list_filters_match_docker() {
     let world = World::new(1);
     let board = world.board(1);
     create_network(&board, &overlay("back", "Labels", json!({"tier": "2"}))).await;
@@ -286,7 +286,7 @@ async fn builtin_networks_are_usable_but_not_removable() {
         )
         .await;
         let state = world.state();
-        let networks = &state.service(service).expect("it is there").spec.task.networks;
+        let networks = &state.service(service).expect("it exists").spec.task.networks;
         assert_eq!(networks[0].target, name);
         let refused = board.delete(&format!("/networks/{id}")).await;
         assert_eq!(refused.status, 403);
@@ -301,9 +301,9 @@ async fn builtin_networks_are_usable_but_not_removable() {
     assert!(refused.message().contains("ingress network"), "{}", refused.message());
 }
 
-/// `docker stack rm` removes a network right after its service, whose tasks still stop.
+/// `docker stack rm` removes a network right after its service, while the tasks are stopping.
 #[tokio::test]
-async fn a_network_goes_when_the_tasks_of_its_last_service_have_ended() {
+async fn network_removal_waits_for_stopping_tasks() {
     let world = World::new(1);
     let board = world.board(1);
     create_network(&board, &overlay("back", "Labels", json!({}))).await;
@@ -348,9 +348,9 @@ async fn prune_removes_unused_networks() {
     assert_eq!(names(&board, &json!({"type": ["custom"]})).await.len(), 2);
 }
 
-/// Docker's clients in Go drop a whole list if one address in it is written otherwise.
+/// Docker's Go clients reject a whole list if one address in it has the wrong format.
 #[tokio::test]
-async fn services_and_tasks_show_their_addresses_as_go_reads_them() {
+async fn service_and_task_addresses_use_the_format_of_go_clients() {
     let world = World::new(1);
     let board = world.board(1);
     let id = create_network(&board, &overlay("back", "Labels", json!({}))).await;
@@ -372,7 +372,7 @@ async fn services_and_tasks_show_their_addresses_as_go_reads_them() {
     let virtual_address = &shown["Endpoint"]["VirtualIPs"][0];
     assert_eq!(virtual_address["NetworkID"], id);
     let in_network = |address: &Value| {
-        let text = address.as_str().expect("a text");
+        let text = address.as_str().expect("a string");
         let (address, prefix) = text.split_once('/').expect("with its prefix");
         let address: IpAddr = address.parse().expect("an address");
         Subnet::new(address, prefix.parse().expect("a number")).to_string()

@@ -77,7 +77,7 @@ async fn a_node_is_changed_pinned_and_removed() {
 }
 
 #[tokio::test]
-async fn the_last_manager_stays_one() {
+async fn the_last_manager_cannot_be_demoted() {
     let world = World::new(1);
     let shown = world.board(1).get("/nodes/board1").await.json();
     let mut spec = shown["Spec"].clone();
@@ -135,7 +135,7 @@ fn only_a_role_change_pins_the_role() {
 }
 
 #[test]
-fn a_node_looks_as_docker_expects() {
+fn a_node_uses_the_docker_format() {
     let node = some_node(None);
     let leadership = Leadership {
         leader: Some(node.id),

@@ -85,7 +85,7 @@ fn index(version: &str, key: &minisign::SecretKey) -> String {
     index.write(sign).unwrap()
 }
 
-/// Answers each request with the next file if it names that file, and returns the index's URL.
+/// Responds to each request with the next file if it names that file, and returns the index's URL.
 async fn serve(files: Vec<(&'static str, String)>) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/os/index?token=hidden", listener.local_addr().unwrap());

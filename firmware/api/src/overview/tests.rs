@@ -4,7 +4,7 @@ use serde_json::json;
 use crate::fixture::{World, create, node_id, web};
 
 #[tokio::test]
-async fn bramble_shows_the_whole_cluster_and_its_vitals() {
+async fn the_overview_includes_all_nodes_and_their_sensor_readings() {
     let world = World::new(3);
     let id = create(&world.board(1), &web()).await;
     let task = world.run_task(id, 1, 2);

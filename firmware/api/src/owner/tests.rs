@@ -1,4 +1,4 @@
-//! The password of a card.
+//! Tests of the admin password that an SD card supplies.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use bramble_control::{
 
 use crate::fixture::{World, admission};
 
-/// "open sesame".
+/// The hash of "open sesame".
 const IMAGER_HASH: &str = "$5$Zx8/kq.1Ab$CHsVBbFmlpoidf6nfspBE4CgIw1Q91w/9UAY60lqQbB";
 
 /// Two nodes of this release, with an image, after the first hour by the cluster's clock.
@@ -34,7 +34,7 @@ fn attempt(password: &str) -> Attempt {
 }
 
 #[tokio::test]
-async fn concurrent_first_sign_ins_replace_imagers_hash_for_good() {
+async fn concurrent_first_sign_ins_permanently_replace_the_imager_hash() {
     let world = older_world();
     let control = world.control(2);
     admin::import_password(&control, IMAGER_HASH).await.unwrap();
@@ -48,7 +48,7 @@ async fn concurrent_first_sign_ins_replace_imagers_hash_for_good() {
 }
 
 #[tokio::test]
-async fn after_a_clock_jump_only_the_founders_first_hour_opens_a_cluster_with_content() {
+async fn after_a_clock_jump_a_used_cluster_is_claimable_only_in_its_first_hour() {
     let world = older_world();
     for (leader, window, is_open) in [
         (1, ClaimWindow::Pending, false),
@@ -70,17 +70,17 @@ async fn after_a_clock_jump_only_the_founders_first_hour_opens_a_cluster_with_co
 }
 
 #[tokio::test]
-async fn the_password_of_a_card_becomes_the_owners_and_its_hash_stays_that() {
+async fn a_configured_password_sets_the_admin_password_and_its_hash_does_not_reset_it() {
     let world = World::new(2);
     let control = world.control(2);
     assert!(set_password(&control, "short").await.is_err());
-    let hash = set_password(&control, "open sesame").await.expect("it is taken");
+    let hash = set_password(&control, "open sesame").await.expect("accepted");
     assert!(hash.starts_with("pbkdf2-sha256:") && !hash.contains("sesame"), "{hash}");
     let known = world.state().owner_password().cloned();
-    // The same password on the next card changes nothing, nor does the hash on this one.
+    // Neither the same password on another card nor the hash on this one changes the state.
     assert_eq!(set_password(&control, "open sesame").await, Ok(hash.clone()));
     assert_eq!(world.state().owner_password().cloned(), known);
-    let other = set_password(&control, "open barley").await.expect("it is taken");
+    let other = set_password(&control, "open barley").await.expect("accepted");
     assert_eq!(set_password(&control, &hash).await, Ok(hash), "it is older");
     assert_ne!(world.state().owner_password().cloned(), known);
 

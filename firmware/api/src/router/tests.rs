@@ -17,7 +17,7 @@ async fn any_node_forwards_to_the_leader() {
         .header("Bramble-Forwarded-By", "x")
         .body(axum::body::Body::empty())
         .expect("a request");
-    assert_eq!(world.board(3).request(request).await.status, 421, "nothing is passed on twice");
+    assert_eq!(world.board(3).request(request).await.status, 421, "no request is forwarded twice");
     let request = axum::http::Request::post("/services/create")
         .header("Bramble-Forwarded-By", "x")
         .body(axum::body::Body::from(vec![b' '; JSON_BYTES + 1]))
@@ -46,13 +46,13 @@ async fn web_sites_cannot_use_the_api() {
 }
 
 #[tokio::test]
-async fn without_a_quorum_reads_say_their_age_and_changes_fail_at_once() {
+async fn without_a_quorum_reads_report_their_age_and_writes_fail_immediately() {
     let world = World::new(3);
     create(&world.board(1), &web()).await;
     world.lead(None);
     let looks = world.looks();
     let listed = world.board(2).get("/services").await;
-    assert_eq!(listed.status, 503, "what runs where, nobody can tell");
+    assert_eq!(listed.status, 503, "task placement is unknown");
     let read = world.board(2).get("/services/web").await;
     assert_eq!((read.status, &read.json()["Spec"]["Name"]), (200, &json!("web")));
     let age = read.headers["Bramble-State-Age"].to_str().expect("text");
@@ -62,7 +62,7 @@ async fn without_a_quorum_reads_say_their_age_and_changes_fail_at_once() {
     let message = refused.message();
     assert!(message.starts_with("The swarm does not have a leader."), "{message}");
     assert!(message.contains("no quorum: 1 of 3 managers reachable"), "{message}");
-    assert_eq!(world.looks(), looks + 3, "nobody waited for a leader");
+    assert_eq!(world.looks(), looks + 3, "no request waited for a leader");
     let own = world.board(2).get("/bramble/board").await.json();
     assert_eq!((&own["leader"], &own["consensus"]["has_quorum"]), (&Value::Null, &json!(false)));
     assert_eq!(own["problems"], json!(["there is no network cable"]));
@@ -84,7 +84,7 @@ async fn a_change_waits_for_the_next_leader_when_the_old_one_is_lost() {
 }
 
 #[tokio::test]
-async fn bodies_are_bounded_and_json() {
+async fn oversized_and_invalid_json_bodies_are_rejected() {
     let world = World::new(1);
     let board = world.board(1);
     let large = board.send("POST", "/services/create", vec![b' '; JSON_BYTES + 1]).await;

@@ -14,7 +14,7 @@ async fn a_service_is_created_with_its_image_pinned() {
     let world = World::new(3);
     let id = create(&world.board(2), &web()).await;
     let state = world.state();
-    let spec = &state.service(id).expect("it is there").spec;
+    let spec = &state.service(id).expect("it exists").spec;
     assert_eq!(spec.task.container.image.name, "whoami:latest");
     assert_eq!(spec.task.container.image.digest, Some(whoami()));
     assert_eq!(spec.task.networks[0].target, "host");
@@ -27,8 +27,8 @@ async fn a_service_is_created_with_its_image_pinned() {
     let distribution = world.board(3).get("/distribution/whoami:latest/json").await.json();
     assert_eq!(distribution["Descriptor"]["digest"], whoami().to_string());
     let unnamed = create(&world.board(1), &with("/Name", json!(""))).await;
-    let name = &world.state().service(unnamed).expect("it is there").spec.name.clone();
-    assert!(!name.is_empty(), "Docker makes a name up, too");
+    let name = &world.state().service(unnamed).expect("it exists").spec.name.clone();
+    assert!(!name.is_empty(), "Docker also generates a name");
 }
 
 #[tokio::test]
@@ -77,14 +77,14 @@ async fn invalid_services_are_rejected_without_changes() {
         let answer = board.post("/services/create", &spec).await;
         let message = answer.message();
         assert_eq!(answer.status, status, "{message}");
-        assert!(message.contains(words), "`{message}` should say `{words}`");
+        assert!(message.contains(words), "`{message}` should contain `{words}`");
     }
     assert_eq!(world.state().services().len(), 1);
     assert_eq!(world.state().version(), version, "nothing was even proposed");
 }
 
 #[tokio::test]
-async fn a_service_waits_for_an_image_whose_registry_does_not_answer() {
+async fn a_service_waits_for_an_image_whose_registry_is_unreachable() {
     let world = World::new(1);
     let asked = with("/TaskTemplate/ContainerSpec/Image", json!("localhost:1/nginx"));
     let answer = world.board(1).post("/services/create", &asked).await;
@@ -184,7 +184,7 @@ async fn only_a_changed_specification_makes_a_version_stale() {
 }
 
 #[tokio::test]
-async fn a_list_shows_each_service_as_it_is_now() {
+async fn the_service_list_is_never_stale() {
     let world = World::new(1);
     let board = world.board(1);
     create(&board, &with("/Name", json!("other"))).await;
@@ -230,20 +230,20 @@ async fn rollback_needs_a_previous_spec() {
     let world = World::new(1);
     let board = world.board(1);
     let id = create(&board, &web()).await;
-    let version = world.state().service(id).expect("it is there").version;
+    let version = world.state().service(id).expect("it exists").version;
     let path = format!("/services/{id}/update?version={version}&rollback=previous");
     let answer = board.post(&path, &web()).await;
     assert_eq!(answer.status, 400);
     assert!(answer.message().contains("no previous specification"), "{}", answer.message());
 }
 
-/// Before networks had ids, services went by their names.
+/// Before networks had IDs, services referred to them by name.
 #[tokio::test]
-async fn a_network_that_was_written_by_name_reads_well_and_stays_so() {
+async fn a_legacy_network_reference_by_name_is_readable_and_preserved() {
     let world = World::new(1);
     let board = world.board(1);
     let id = create(&board, &web()).await;
-    let mut spec = world.state().service(id).expect("it is there").spec.clone();
+    let mut spec = world.state().service(id).expect("it exists").spec.clone();
     "old".clone_into(&mut spec.name);
     "ingress".clone_into(&mut Arc::make_mut(&mut spec.task).networks[0].target);
     let old = ServiceId::from_random(5);
@@ -260,7 +260,7 @@ async fn a_network_that_was_written_by_name_reads_well_and_stays_so() {
     assert_eq!(updated.status, 200, "{}", String::from_utf8_lossy(&updated.body));
     let after = Arc::clone(&world.state().services()[&old]);
     assert_ne!(after.version, before.version);
-    assert_eq!(after.spec_version, before.spec_version, "its tasks run on");
+    assert_eq!(after.spec_version, before.spec_version, "its tasks keep running");
 }
 
 #[tokio::test]
@@ -279,7 +279,7 @@ async fn registry_credentials_are_stored_but_never_returned() {
     assert_eq!(created.status, 201, "{}", created.message());
     let kept = || {
         let state = world.state();
-        let service = state.service_by_name("web").expect("it is there");
+        let service = state.service_by_name("web").expect("it exists");
         Credentials::read(&service.spec.registry_login).map(|it| it.password)
     };
     assert_eq!(kept().as_deref(), Some("hunter2"));

@@ -272,13 +272,13 @@ fn service() -> impl Strategy<Value = ServiceSpec> {
 
 proptest! {
     #[test]
-    fn every_service_survives_json(spec in service()) {
+    fn every_service_round_trips_through_json(spec in service()) {
         let json = serde_json::to_string(&Wire::from_cluster(&spec)).expect("plain data");
-        let read: Wire = serde_json::from_str(&json).expect("what was just written");
+        let read: Wire = serde_json::from_str(&json).expect("the file just written");
         prop_assert_eq!(read.into_cluster(None), Ok(spec));
     }
 
-    /// What Docker's client does with the JSON: `MaxFailureRatio` is a 32-bit float there.
+    /// Docker's client decodes `MaxFailureRatio` as a 32-bit float.
     #[test]
     fn ratios_survive_a_32_bit_float(millionths in 0..=1_000_000_u32) {
         let config = UpdateConfig { max_failure_millionths: millionths, ..UpdateConfig::default() };
@@ -315,7 +315,7 @@ proptest! {
             "UpdateConfig": {"Delay": number, "Monitor": number, "Order": text},
             "EndpointSpec": {"Mode": text, "Ports": [{"TargetPort": number.unsigned_abs()}]},
         });
-        let read: Wire = serde_json::from_value(json).expect("shapes are right");
+        let read: Wire = serde_json::from_value(json).expect("valid structure");
         let _ = read.into_cluster(None);
     }
 }
@@ -330,7 +330,7 @@ fn any_task() -> task_spec::TaskSpec {
     }
 }
 
-/// As `docker service create` 28.2 sends it with most of its flags.
+/// The request of `docker service create` 28.2 with most of its flags set.
 fn docker_request() -> serde_json::Value {
     let digest = "a".repeat(64);
     json!({
@@ -377,10 +377,10 @@ fn docker_request() -> serde_json::Value {
 #[test]
 fn dockers_request_is_parsed_completely() {
     let request = docker_request();
-    let read: Wire = serde_json::from_value(request.clone()).expect("the shape is Docker's");
+    let read: Wire = serde_json::from_value(request.clone()).expect("Docker's format");
     let spec = read.into_cluster(None).expect("valid");
     assert_eq!(spec.mode, ServiceMode::Replicated { replicas: 1 });
-    assert_eq!(spec.update.monitor, Duration::ZERO, "the client was told so");
+    assert_eq!(spec.update.monitor, Duration::ZERO, "the client was notified");
     assert_eq!(spec.rollback.monitor, Duration::from_secs(5), "Docker's default");
     assert_eq!(spec.task.networks[0].target, "host");
     assert_eq!(spec.task.restart.delay, Some(Duration::ZERO), "0 is not absent here");
@@ -388,7 +388,7 @@ fn dockers_request_is_parsed_completely() {
     assert_eq!(submitted::leftovers(&request, &echo), Vec::<String>::new());
 }
 
-/// The monitoring time that a request means.
+/// The effective monitoring period of a request.
 fn monitor(labels: serde_json::Value, config: serde_json::Value, previous: u64) -> Duration {
     let request = json!({
         "Name": "web", "Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": "a"}},
@@ -401,7 +401,7 @@ fn monitor(labels: serde_json::Value, config: serde_json::Value, previous: u64) 
 }
 
 #[test]
-fn a_monitor_of_zero_is_understood_although_dockers_client_cannot_write_it() {
+fn a_zero_monitor_period_is_inferred_when_the_docker_client_omits_it() {
     let (five, none) = (Duration::from_secs(5), Duration::ZERO);
     let stack = json!({"com.docker.stack.namespace": "shop"});
     // `docker service … --update-monitor 0s`
@@ -426,8 +426,8 @@ fn refusal(pointer: &str, value: serde_json::Value) -> String {
         serde_json::Value::Array(items) => items[key.parse::<usize>().expect("an index")] = value,
         parent => parent[key] = value,
     }
-    let read: Wire = serde_json::from_value(request).expect("the shape is right");
-    read.into_cluster(None).expect_err("it is wrong").to_string()
+    let read: Wire = serde_json::from_value(request).expect("valid structure");
+    read.into_cluster(None).expect_err("invalid").to_string()
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Stacks that a dashboard sends.
+//! Tests of stack deployments from the dashboard.
 
 mod editing;
 mod layout;
@@ -24,7 +24,7 @@ secrets:
   key: {file: ./secrets/key.txt}
 ";
 
-/// A request as a dashboard writes it; the secret is `hunter2`.
+/// A request as the dashboard sends it; the secret is `hunter2`.
 fn request(compose: &str) -> Value {
     json!({"Compose": compose, "Files": {"secrets/key.txt": "aHVudGVyMg=="}})
 }
@@ -80,7 +80,7 @@ async fn a_stack_is_planned_deployed_changed_and_removed_on_any_node() {
         || async { board.get(unique("/services/shop_web")).await.json()["Version"].clone() };
     let before = version().await;
     assert!(changes(&board.post(unique("/bramble/stacks/shop"), &next).await).is_empty());
-    assert_eq!(version().await, before, "what did not change is not touched");
+    assert_eq!(version().await, before, "unchanged objects are left alone");
 
     next["Profiles"] = json!(["more"]);
     let more = board.post(unique("/bramble/stacks/shop"), &next).await;
@@ -118,7 +118,7 @@ async fn an_invalid_stack_is_rejected_without_changes() {
         let answer = board.post(unique("/bramble/stacks/shop"), &request).await;
         let message = answer.message();
         assert_eq!(answer.status, 400, "{message}");
-        assert!(message.contains(words), "`{message}` should say `{words}`");
+        assert!(message.contains(words), "`{message}` should contain `{words}`");
     }
     let answer = board.post("/bramble/stacks/My%20Shop", &request(COMPOSE)).await;
     assert!(answer.message().contains("such as `myshop`"), "{}", answer.message());

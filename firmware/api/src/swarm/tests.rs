@@ -34,14 +34,14 @@ async fn the_swarm_shows_and_replaces_its_tokens() {
     assert_eq!(board.post(&update(""), &spec).await.status, 409, "the version is old");
 }
 
-/// The specification of the swarm, and where to send it back changed.
+/// The swarm's specification, and the path for updating it.
 async fn specification(board: &Client) -> (Value, String) {
     let swarm = board.get("/swarm").await.json();
     (swarm["Spec"].clone(), format!("/swarm/update?version={}", swarm["Version"]["Index"]))
 }
 
 #[tokio::test]
-async fn the_certificate_authority_is_replaced_and_clients_see_how_far_that_is() {
+async fn ca_rotation_reports_its_progress() {
     let world = World::new(2);
     let board = world.board(2);
     let before = board.get("/swarm").await.json()["TLSInfo"].clone();
@@ -77,7 +77,7 @@ async fn the_certificate_authority_is_replaced_and_clients_see_how_far_that_is()
 }
 
 #[tokio::test]
-async fn managers_are_locked_with_a_key_that_can_be_seen_and_replaced() {
+async fn the_unlock_key_can_be_read_and_rotated() {
     let world = World::new(2);
     let board = world.board(2);
     let key = async || board.get("/swarm/unlockkey").await.json()["UnlockKey"].clone();
@@ -156,7 +156,7 @@ async fn unlock_key_rotation_waits_for_a_quorum_to_persist_it() {
     let answered = async { (answer.await.status, Instant::now()) };
     let ((status, answered), kept) = tokio::join!(answered, managers);
     assert_eq!(status, 200);
-    assert!(answered >= kept, "one of three is no quorum");
+    assert!(answered >= kept, "one of three is not a quorum");
 }
 
 #[tokio::test]
@@ -191,7 +191,7 @@ async fn a_manager_leaves_only_by_force() {
     assert!(!is_gone(&world, 2));
     world.apply(vec![Command::SetNodeRole { id: node_id(2), role: Role::Worker }]);
     assert_eq!(world.board(2).post("/swarm/leave", &Value::Null).await.status, 200);
-    assert!(is_gone(&world, 2), "it stays listed, as a board that has left");
+    assert!(is_gone(&world, 2), "a node that has left stays listed");
     let again = world.board(2).post("/swarm/leave?force=1", &Value::Null).await;
     assert_eq!((again.status, again.message().as_str()), (503, "This node is not part of a swarm"));
     let world = World::new(1);
@@ -205,7 +205,7 @@ async fn a_forced_leave_needs_no_quorum() {
     let world = World::new(3);
     world.lead(None);
     assert_eq!(world.board(2).post("/swarm/leave?force=1", &Value::Null).await.status, 200);
-    assert!(!is_gone(&world, 2), "nobody heard of it");
+    assert!(!is_gone(&world, 2), "the cluster was not notified");
 }
 
 fn is_gone(world: &World, number: u8) -> bool {
@@ -244,7 +244,7 @@ async fn a_standalone_node_serves_local_routes_and_bootstraps_a_cluster() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_formed_itself_is_claimed_once() {
+async fn an_automatically_formed_cluster_is_claimed_once() {
     let world = World::new(3);
     let settings = json!({
         "Spec": {"Orchestration": {"TaskHistoryRetentionLimit": 2}, "Raft": {"SnapshotInterval": 5}},
@@ -281,8 +281,8 @@ async fn a_join_token_sets_an_existing_members_role_once() {
     let role = world.state().node(node_id(3)).and_then(|node| node.spec.role);
     assert_eq!(role, Some(Role::Worker));
     let info = board.get("/info").await.json();
-    assert_eq!(info["Swarm"]["ControlAvailable"], false, "as `docker swarm join` tells it");
-    assert_eq!(board.get("/nodes").await.status, 200, "and yet it takes any command");
+    assert_eq!(info["Swarm"]["ControlAvailable"], false, "`docker swarm join` reports this");
+    assert_eq!(board.get("/nodes").await.status, 200, "it still accepts cluster commands");
     let again = board.post("/swarm/join", &join(&tokens["Manager"])).await;
     assert!(
         again.message().starts_with("This node is already part of a swarm."),
@@ -307,7 +307,7 @@ async fn an_invalid_token_is_rejected_with_a_reason() {
     let old = board.get("/swarm").await.json()["JoinTokens"]["Worker"].clone();
     let secrets = JoinSecrets { worker: [8; 16], manager: [9; 16] };
     world.apply(vec![Command::RotateJoinSecrets { secrets }]);
-    let refused = board.post("/swarm/join", &join(old.as_str().expect("a text"))).await;
+    let refused = board.post("/swarm/join", &join(old.as_str().expect("a string"))).await;
     assert_eq!(refused.status, 400);
     assert!(
         refused.message().starts_with("A valid join token is necessary"),

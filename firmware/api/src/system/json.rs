@@ -1,4 +1,4 @@
-//! The engine itself: `docker version` and `docker info`.
+//! The responses for `docker version` and `docker info`.
 
 use bramble_api_types::{
     node::NETWORK_DRIVERS,

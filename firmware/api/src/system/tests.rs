@@ -14,7 +14,7 @@ async fn ping_returns_dockers_headers() {
 }
 
 #[tokio::test]
-async fn info_counts_the_cluster() {
+async fn info_reports_cluster_totals() {
     let world = World::new(3);
     let info = world.board(2).get("/info").await.json();
     assert_eq!(info["Name"], "board2");

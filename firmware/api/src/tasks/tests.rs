@@ -40,7 +40,10 @@ async fn tasks_are_counted_and_filtered() {
         message: String::new(),
     }]);
     let services = board.get("/services?status=true").await.json();
-    assert_eq!(services[0]["ServiceStatus"]["RunningTasks"], 0, "one stops, one's board is lost");
+    assert_eq!(
+        services[0]["ServiceStatus"]["RunningTasks"], 0,
+        "one is stopping, one is on a lost node"
+    );
 }
 
 #[tokio::test]
@@ -52,7 +55,7 @@ async fn a_job_task_reports_its_iteration() {
     let task = world.run_task(id, 1, 1);
     let service = board.get("/services/web").await.json();
     let task = board.get(&format!("/tasks/{task}")).await.json();
-    // `docker service create` waits for the tasks of this run alone.
+    // `docker service create` waits only for the tasks of this job iteration.
     assert!(task["JobIteration"]["Index"].is_u64(), "{task}");
     assert_eq!(task["JobIteration"], service["JobStatus"]["JobIteration"]);
 }

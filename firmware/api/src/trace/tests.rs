@@ -1,4 +1,4 @@
-//! Requests that get through, and those that do not.
+//! Tests of traces to reachable and unreachable services.
 
 use std::{io, net::SocketAddr};
 
@@ -30,7 +30,7 @@ fn refusing(addresses: Vec<SocketAddr>) -> FakeBoard {
 }
 
 #[tokio::test]
-async fn a_request_gets_through_by_service_and_by_port() {
+async fn a_trace_succeeds_by_service_and_by_port() {
     let world = World::new(2);
     let service = create(&world.board(1), &published()).await;
     world.run_task(service, 1, 1);
@@ -67,7 +67,7 @@ async fn a_task_that_does_not_listen_is_reported_with_its_node() {
 }
 
 #[tokio::test]
-async fn a_task_that_waits_says_why() {
+async fn a_pending_task_is_reported_with_its_reason() {
     let world = World::new(1);
     let service = create(&world.board(1), &published()).await;
     let (_, verdict, is_working) = trace(&world.board(1), "web").await;

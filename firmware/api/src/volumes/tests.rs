@@ -41,7 +41,7 @@ async fn volumes_are_created_listed_inspected_and_removed() {
     assert_eq!(part["Containers"], json!([]));
     assert_eq!(board.get("/system/df?type=colour").await.status, 400);
     let pruned = board.post("/volumes/prune", &Value::Null).await.json();
-    assert_eq!(pruned["VolumesDeleted"], json!([nameless["Name"]]), "those without a name alone");
+    assert_eq!(pruned["VolumesDeleted"], json!([nameless["Name"]]), "only anonymous volumes");
     assert_eq!(board.delete("/volumes/films").await.status, 204);
     let gone = board.delete("/volumes/films").await;
     assert_eq!((gone.status, gone.message().as_str()), (404, "get films: no such volume"));
@@ -81,7 +81,7 @@ async fn volumes_of_all_nodes_are_reachable_from_any_node() {
     assert_eq!(board.delete("/bramble/volumes/films?node=board2").await.status, 204);
     let left = board.get("/bramble/volumes?node=board2").await.json();
     assert_eq!(left.as_array().map(Vec::len), Some(1));
-    assert_eq!(board.get("/volumes/films").await.status, 200, "this board's own is still there");
+    assert_eq!(board.get("/volumes/films").await.status, 200, "the local volume still exists");
 }
 
 #[tokio::test]
@@ -99,13 +99,13 @@ async fn a_volume_archive_is_restored_on_another_node() {
     let answer = board.send("POST", restore, archive.body.clone()).await;
     assert_eq!(answer.status, 204, "{}", String::from_utf8_lossy(&answer.body));
     let copy = world.board(2).get("/volumes/db").await.json();
-    assert_eq!(std::fs::read_to_string(files(&copy)).expect("it is there"), "one");
+    assert_eq!(std::fs::read_to_string(files(&copy)).expect("it exists"), "one");
 
-    // Half an archive changes nothing, and makes nothing.
+    // A truncated archive neither changes nor creates a volume.
     std::fs::write(files(&copy), "two").expect("written");
     let half = archive.body[..archive.body.len() / 2].to_vec();
     assert_eq!(board.send("POST", restore, half.clone()).await.status, 400);
-    assert_eq!(std::fs::read_to_string(files(&copy)).expect("it is there"), "two");
+    assert_eq!(std::fs::read_to_string(files(&copy)).expect("it exists"), "two");
     assert_eq!(board.send("POST", "/bramble/volumes/new/restore", half).await.status, 400);
     assert_eq!(board.get("/volumes/new").await.status, 404);
 

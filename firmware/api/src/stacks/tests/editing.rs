@@ -1,4 +1,4 @@
-//! What an editor needs: locations of errors, conflicts, plans of rollbacks, and image updates.
+//! Tests of the editor's endpoints: error locations, conflicts, rollback plans and image updates.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bramble_cluster::{Command, Digest, Image, Timestamp};
