@@ -1,4 +1,4 @@
-// Runs on port 443, which a workload can take over: ends a session that an earlier release left here, and moves on.
+// Runs on port 443, which a workload can take over: ends a session that an earlier release left here, and redirects.
 
 import { DASHBOARD_PORT, revoke, session } from './lib/session.js';
 

@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_certificate_stays_until_browsers_would_refuse_it() {
+    fn the_certificate_is_reused_until_renewal_is_due() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("page");
         let shown =

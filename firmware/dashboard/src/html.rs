@@ -16,7 +16,7 @@ const HEAD: &str = r#"<!doctype html>
 const BRAND: &str =
     r#"<p class="brand"><img src="/favicon.svg" alt="" width="32" height="32">Bramble</p>"#;
 
-/// What the page shows.
+/// The data that the page displays.
 pub(super) struct View<'a> {
     /// The name or address that the visitor used.
     pub(super) host: &'a str,
@@ -81,7 +81,7 @@ If they differ, the connection may be intercepted: do not enter your password.</
     )
 }
 
-/// Sends a browser on to `url`.
+/// Redirects a browser to `url`.
 pub(super) fn handoff(url: &str) -> String {
     let url = escaped(url);
     format!(

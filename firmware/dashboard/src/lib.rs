@@ -46,7 +46,7 @@ pub use self::{
 const TAR: &str = "application/x-tar";
 /// The size limit of a submitted form.
 const FORM_BYTES: usize = 4 * 1_024;
-/// How long a browser may take to send one.
+/// The timeout for receiving a form.
 const FORM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Allows only the dashboard's own scripts and requests to this node. The terminal is WebAssembly.
 const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self'; \
@@ -256,7 +256,7 @@ impl Dashboard {
         let result = operation.await;
         match &result {
             Ok(_) => self.attempts.forget(&attempt.client),
-            // Retrying during an outage must not lock the owner out.
+            // Retrying during an outage must not lock the administrator out.
             Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {
                 self.attempts.cancel(&attempt.client);
             }

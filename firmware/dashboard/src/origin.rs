@@ -13,8 +13,8 @@ const PRIVATE_DOMAINS: [&str; 6] =
 
 /// Refuses requests that another site caused.
 ///
-/// The host must be a name that nobody can register publicly, which prevents DNS rebinding. A change
-/// must come from the dashboard's own origin.
+/// The host must be a name that cannot be registered publicly, which prevents DNS rebinding. A
+/// change must come from the dashboard's own origin.
 pub(super) fn check(method: &Method, headers: &HeaderMap) -> Result<(), &'static str> {
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let host = text(header::HOST).unwrap_or_default();

@@ -23,7 +23,7 @@ use tower::ServiceExt;
 
 use crate::{Dashboard, TAR, archive, downloads};
 
-/// Where the dashboard finds the API.
+/// The path prefix of the API proxy.
 const PREFIX: &str = "/api";
 /// The routes that issue credentials. With `Accept: application/x-tar`, they return the files.
 const CREDENTIAL_PATHS: [&str; 2] = ["/bramble/accesses", "/bramble/metrics/credentials"];
@@ -133,7 +133,7 @@ fn take_token(headers: &mut HeaderMap) -> Option<String> {
     })
 }
 
-/// What a token permits.
+/// The permissions of a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
     Full,

@@ -39,7 +39,7 @@ const LIMITS: Limits =
 /// A test of a client's address.
 pub type AddressFilter = Arc<dyn Fn(IpAddr) -> bool + Send + Sync>;
 
-/// Where the dashboard listens, and for whom.
+/// The dashboard's ports and client filters.
 pub struct Listeners {
     /// Which of the ports 80 and 443 it may bind; neither once the sender is dropped.
     pub free_ports: Receiver<BTreeSet<u16>>,

@@ -62,11 +62,11 @@ impl Visit {
     }
 
     async fn with_api(world: &World, board: u8, api: axum::Router) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let certificate = DashboardCertificate::kept_in(&folder.path().join("page"), "pi-1");
         let certificate = certificate.expect("a certificate");
         let mut roots = RootCertStore::empty();
-        roots.add(certificate.certificate()).expect("an authority");
+        roots.add(certificate.certificate()).expect("a CA");
         let browser = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
             .expect("versions")
@@ -113,7 +113,7 @@ impl Visit {
         let mut answer = Vec::new();
         // The server may close without a TLS `close_notify`.
         let _ = stream.read_to_end(&mut answer).await;
-        let end = answer.windows(4).position(|end| end == b"\r\n\r\n").expect("a head");
+        let end = answer.windows(4).position(|end| end == b"\r\n\r\n").expect("response headers");
         let head = String::from_utf8_lossy(&answer[..end]).into_owned();
         let status = head[9..12].parse().expect("a status");
         Answer { status, head, body: answer.split_off(end + 4) }
@@ -159,7 +159,7 @@ async fn the_first_visitor_sets_the_password_and_downloads_credentials() {
     let chosen = visit.post("/password", "password=open+sesame&again=open+sesame").await;
     assert_eq!(chosen.status, 303, "{}", chosen.text());
     let second = visit.post("/password", "password=open+barley&again=open+barley").await;
-    assert_eq!(second.status, 409, "there is an owner");
+    assert_eq!(second.status, 409, "a password is set");
 
     let page = visit.get("/").await.text();
     assert!(page.contains("Download credentials") && page.contains("tcp://bramble.local:2376"));
@@ -195,7 +195,7 @@ async fn a_session_can_use_the_api_until_revoked() {
     visit.post("/password", "password=open+sesame&again=open+sesame").await;
     assert_eq!(visit.post("/sign-in", "password=open+barley").await.status, 403);
     let signed = visit.post("/sign-in", "password=open+sesame").await;
-    let access: Value = serde_json::from_slice(&signed.body).expect("an access");
+    let access: Value = serde_json::from_slice(&signed.body).expect("credentials");
     let ask = async |method: &str, path: &str, token: &Value| {
         let token = token.as_str().expect("a token");
         visit
@@ -207,7 +207,7 @@ async fn a_session_can_use_the_api_until_revoked() {
             .status
     };
     assert_eq!(ask("GET", "/api/services", &access["token"]).await, 200);
-    assert_eq!(ask("GET", "/api/services", &access["name"]).await, 401, "that is no token");
+    assert_eq!(ask("GET", "/api/services", &access["name"]).await, 401, "invalid token");
     assert_eq!(visit.get("/api/services").await.status, 401);
     let own = format!("/api/bramble/accesses/{}", access["name"].as_str().expect("a name"));
     assert_eq!(ask("DELETE", &own, &access["token"]).await, 204);
@@ -224,7 +224,7 @@ async fn failed_logins_are_throttled_per_client() {
         assert_eq!(wrong.status, 403);
     }
     let late = visit.post("/access", "name=laptop&password=open+sesame").await;
-    assert_eq!(late.status, 429, "even the right one");
+    assert_eq!(late.status, 429, "even with the correct password");
     assert!(late.text().contains("try again in 10 minutes"), "{}", late.text());
     assert_eq!(visit.get("/").await.status, 200);
     assert_eq!(world.board(1).get("/services").await.status, 200);

@@ -48,7 +48,7 @@ const PLAN_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const PLAN_INTERVAL_MAX: Duration = Duration::from_secs(60);
 const REJECTED_DELAY: Duration = Duration::from_secs(1);
 
-/// A job in progress. It returns when to ask for renewal information again.
+/// A job in progress. It returns when to request renewal information again.
 struct Running {
     action: Action,
     generation: u64,

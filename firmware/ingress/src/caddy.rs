@@ -128,7 +128,7 @@ impl Configuration {
         public
     }
 
-    /// Matches the connection's source address. No header has a part in it.
+    /// Matches the connection's source address. Headers are ignored.
     fn lan_matcher(&self) -> Value {
         let subnets: Vec<String> = self.lan.subnets.iter().map(ToString::to_string).collect();
         let mut matcher = json!({"remote_ip": {"ranges": subnets}});

@@ -34,7 +34,7 @@ async fn lead(control: &Control, warn: &impl Fn(Vec<String>)) -> Result<Infallib
     loop {
         let mut state = Arc::clone(&states.borrow_and_update());
         let error = step(control, &state).await.err();
-        // A conflict with another change is no problem: the next step starts from its result.
+        // A conflict with another change is harmless: the next step starts from its result.
         let error = error.filter(|_| !state.may_alter_proxy(&control.cluster.state()));
         let mut warnings = problems(&state);
         if let Some(error) = error {

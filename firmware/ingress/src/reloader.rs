@@ -1,7 +1,7 @@
 //! Each node's loop, which loads new configurations into its running proxy.
 //!
-//! Caddy reads the secret by itself only when it starts. It ignores a configuration that it already
-//! has, so a restarted daemon disturbs no connection.
+//! Caddy reads the secret only when it starts. It ignores a configuration that it already has, so a
+//! restarted daemon disturbs no connection.
 
 use std::{convert::Infallible, future::pending, io, os::fd::AsRawFd, time::Duration};
 

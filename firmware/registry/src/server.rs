@@ -66,7 +66,7 @@ pub struct RegistryServer {
     connections: Connections,
     /// The API, restricted to the registry's routes.
     registry: Router,
-    /// The same, for clients that must send a token.
+    /// The same routes, for clients that must send a token.
     by_password: Router,
 }
 

@@ -71,7 +71,7 @@ impl Registry {
         self.send("PUT", &path, &[("Content-Type", kind)], document.to_string().as_bytes()).await
     }
 
-    /// Pushes a manifest of a configuration and layers, which are pushed before it.
+    /// Pushes a configuration and layers, and then their manifest.
     async fn manifest(&self, repository: &str, tag: &str, more: Value) -> (String, Value) {
         let config = self.blob(repository, b"{}").await;
         let mut document = json!({
@@ -403,7 +403,7 @@ async fn deletion_takes_effect_immediately() {
     assert_eq!(registry.status("DELETE", "/v2/a/manifests/1").await, 202);
     assert_eq!(registry.status("GET", "/v2/a/manifests/1").await, 404);
     let by_digest = format!("/v2/a/manifests/{manifest}");
-    assert_eq!(registry.status("GET", &by_digest).await, 200, "only its tag went");
+    assert_eq!(registry.status("GET", &by_digest).await, 200, "only its tag was removed");
     assert_eq!(registry.status("DELETE", &by_digest).await, 202);
     for path in [by_digest.as_str(), &blob, "/v2/a/manifests/1"] {
         assert_eq!(registry.status("GET", path).await, 404, "{path}");
@@ -420,8 +420,8 @@ async fn push_image(registry: &Registry, repository: &str, tag: &str, content: &
     let mut header = tar::Header::new_ustar();
     header.set_mode(0o644);
     header.set_size(content.len() as u64);
-    layer.append_data(&mut header, "file", content.as_bytes()).expect("memory takes it");
-    let layer = layer.into_inner().expect("memory takes it");
+    layer.append_data(&mut header, "file", content.as_bytes()).expect("in-memory write");
+    let layer = layer.into_inner().expect("in-memory write");
     let diff = digest(&layer).to_string();
     let config = json!({
         "architecture": "amd64", "os": "linux", "created": "2026-01-01T00:00:00Z",

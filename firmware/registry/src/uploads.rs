@@ -135,29 +135,32 @@ mod tests {
 
     #[tokio::test]
     async fn abandoned_uploads_expire() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let images = ImageStore::open(ImageStoreOptions::new(folder.path())).expect("a store");
         let uploads = Uploads::default();
-        let id = uploads.begin(&images, "a").await.expect("there is room");
+        let id = uploads.begin(&images, "a").await.expect("below the limit");
         assert!(uploads.take("b", &id).is_err(), "it is another repository's");
         let upload = uploads.take("a", &id).expect("it waits");
         assert_eq!(uploads.take("a", &id).expect_err("busy").code, Code::TooManyRequests);
         let later = Instant::now() + IDLE_TIMEOUT;
-        assert!(!uploads.expire(later), "a piece comes");
+        assert!(!uploads.expire(later), "a chunk arrives");
         uploads.give_back(&id, upload);
         assert!(!uploads.expire(later + Duration::from_secs(1)), "its blobs wait for a manifest");
         assert_eq!(uploads.take("a", &id).expect_err("gone").code, Code::BlobUploadUnknown);
         assert!(uploads.expire(later + MANIFEST_TIMEOUT));
-        assert_eq!(std::fs::read_dir(folder.path().join("incoming")).expect("a folder").count(), 0);
+        assert_eq!(
+            std::fs::read_dir(folder.path().join("incoming")).expect("a directory").count(),
+            0
+        );
     }
 
     #[tokio::test]
     async fn concurrent_uploads_are_limited() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let images = ImageStore::open(ImageStoreOptions::new(folder.path())).expect("a store");
         let uploads = Uploads::default();
         for _ in 0..UPLOADS_MAX {
-            uploads.begin(&images, "a").await.expect("there is room");
+            uploads.begin(&images, "a").await.expect("below the limit");
         }
         let refused = uploads.begin(&images, "a").await.expect_err("there is none");
         assert_eq!(refused.code, Code::TooManyRequests);

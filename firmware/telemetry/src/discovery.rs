@@ -218,7 +218,7 @@ pub(crate) fn cluster(id: ClusterId, managers: &BTreeSet<NodeId>, is_commanded: 
     it.message(json!({"name": "Bramble", "model": "Cluster"}), managers.iter().copied())
 }
 
-/// A service.
+/// The discovery message of a service.
 pub(crate) fn service(
     id: ClusterId,
     managers: &BTreeSet<NodeId>,
@@ -258,7 +258,7 @@ pub(crate) fn service(
     it.message(device, managers.iter().copied())
 }
 
-/// A replicated volume.
+/// The discovery message of a replicated volume.
 pub(crate) fn volume(id: ClusterId, managers: &BTreeSet<NodeId>, volume: &Volume) -> Value {
     let mut it = Device::new(volume_device(volume.copy.id), of_volume(id, volume.copy.id));
     it.sensor(

@@ -12,7 +12,7 @@ pub(crate) struct Offers {
     pub(crate) images: Vec<(ImageReference, Digest)>,
     /// The nodes for which there is a newer OS, and its version.
     pub(crate) systems: BTreeMap<NodeId, String>,
-    /// The nodes on which it was requested and is being staged.
+    /// The nodes on which a requested OS update is being staged.
     pub(crate) staging: BTreeSet<NodeId>,
     /// The nodes of the active OS rollout.
     pub(crate) installing: BTreeSet<NodeId>,

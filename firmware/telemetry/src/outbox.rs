@@ -155,7 +155,7 @@ mod tests {
         outbox.put_state("a".to_owned(), b"2".to_vec());
         assert_eq!(drain(&mut outbox), ["a=2"]);
         outbox.put_state("a".to_owned(), b"2".to_vec());
-        assert!(drain(&mut outbox).is_empty(), "nothing new to say");
+        assert!(drain(&mut outbox).is_empty(), "the state is unchanged");
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub(crate) struct BoardReport {
     pub(crate) tasks_running: usize,
     /// Its health warnings.
     pub(crate) problems: Vec<String>,
-    /// The warnings among them about failed and overdue backups.
+    /// The warnings about failed and overdue backups.
     pub(crate) backup_problems: Vec<String>,
     /// When each of its volumes with a schedule was last backed up.
     pub(crate) backups: BTreeMap<String, Option<Timestamp>>,

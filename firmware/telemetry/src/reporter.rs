@@ -121,7 +121,7 @@ impl<'a> Reporter<'a> {
                 () = sleep_until(next_report) => {
                     next_report = Instant::now() + REPORT_EVERY;
                     self.look_at_board();
-                    // A crash loop ends with time, without a change of the state.
+                    // A crash loop warning expires without any state change.
                     if self.told.as_ref().is_some_and(|told| told.has_problems) {
                         self.look_at_cluster();
                     }

@@ -17,9 +17,9 @@ use crate::report::BoardReport;
 pub struct Sources {
     /// The cluster, and the operations that commands call.
     pub control: Arc<Control>,
-    /// Has the sensor readings.
+    /// The source of the sensor readings.
     pub agent: CurrentAgent,
-    /// Has the hostname and the membership.
+    /// The source of the hostname and the membership.
     pub peering: Peering,
     /// The node's health warnings.
     pub warnings: HealthWarnings,

@@ -133,7 +133,7 @@ mod tests {
         steps.into_iter().fold(commands.into_iter().fold(home(), applied), step)
     }
 
-    /// What each entity of the volume's device reads, by the entity's name.
+    /// The value of each entity of the volume's device, by entity name.
     fn entities(state: &ClusterState) -> Value {
         let observed = [(
             (VOLUME, node(1)),

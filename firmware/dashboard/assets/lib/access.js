@@ -1,4 +1,4 @@
-// What this browser's credentials permit. The node enforces it; the dashboard only avoids offering what would fail.
+// The permissions of this browser's credentials. The node enforces them; the dashboard only disables forbidden actions.
 
 import { computed, effect, signal } from '../vendor/signals.mjs';
 import { get } from './api.js';
@@ -9,7 +9,7 @@ const TIMEOUT = 5000;
 const scope = signal(/** @type {'loading' | 'unknown' | 'full' | 'read'} */ ('loading'));
 const isOnline = computed(isCurrent);
 
-/** A failed lookup must not lock the owner out during an outage. @type {() => boolean} */
+/** A failed lookup must not lock the administrator out during an outage. @type {() => boolean} */
 export const mayChange = () => scope.value === 'full' || scope.value === 'unknown';
 
 /** @type {() => boolean} */

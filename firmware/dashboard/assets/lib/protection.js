@@ -98,7 +98,7 @@ export function protection() {
   return { data, error, isLoading: !data && !error, reload: reloadProtection };
 }
 
-/** The same, for a component that shows the details, which are then loaded more often. @type {typeof protection} */
+/** Like `protection`, but reloads more often, for components that show the details. @type {typeof protection} */
 export function useProtection() {
   useEffect(() => {
     polling.viewers += 1;
@@ -113,7 +113,7 @@ export function useProtection() {
 /** @type {(volume: DataStatus) => boolean} */
 export const isInProgress = ({ State }) => State === 'converting' || State === 'syncing';
 
-/** An application without data and policy has none. @type {(name: string) => ApplicationStatus | undefined} */
+/** Undefined for an application without data or a policy. @type {(name: string) => ApplicationStatus | undefined} */
 export const protectionOf = (name) => result.value.data?.Applications.find((it) => it.Name === name);
 
 /** Rounds up, so that a loss is not understated. @type {(time: string) => string} */

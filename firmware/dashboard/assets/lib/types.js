@@ -6,7 +6,7 @@
 
 /** @typedef {{has_quorum: boolean, problems?: ?Problem[], conditions?: ?Condition[], time_zone?: string}} Cluster */
 /**
- * What is wrong with one object.
+ * A problem with one object.
  * @typedef {{
  *   kind: string, label: string, object: string, id: string, name: string, text: string, is_starting?: boolean,
  * }} Problem

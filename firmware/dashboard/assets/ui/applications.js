@@ -99,7 +99,7 @@ export function useSurvival() {
   return completeOutcomes.value;
 }
 
-/** The worst verdict among the services, which opens the reasons. @type {(props: {services: Service[]}) => View} */
+/** The worst verdict among the services, with the reasons on click. @type {(props: {services: Service[]}) => View} */
 export function Survival({ services }) {
   const [isOpen, setOpen] = useState(false);
   const names = new Map(services.map((it) => [it.id, it.name]));

@@ -107,7 +107,7 @@ function Confirmation({ question }) {
     questions.value = questions.value.filter((it) => it !== question);
     resolve(outcome.current);
   };
-  // The browser's Back button must not leave the question open over another page.
+  // The browser's Back button must not leave the dialog open over another page.
   useLayoutEffect(() => {
     addEventListener('popstate', close);
     return () => removeEventListener('popstate', close);

@@ -1,4 +1,4 @@
-// Nodes that wait for approval. Everything but their address is their own claim.
+// Nodes that wait for approval. Everything but their address is unverified.
 
 import { del, post, url } from '../lib/api.js';
 import { pendingNodes } from '../lib/live.js';

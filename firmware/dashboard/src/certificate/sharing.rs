@@ -51,7 +51,7 @@ impl View {
             && !stored.is_due(self.year)
     }
 
-    /// The choice of a leader whose `own` certificate is not the cluster's.
+    /// Chooses a certificate when the leader's `own` is not the cluster's.
     fn choose(&self, own: Stored, others: Vec<Stored>, hostname: &str) -> Option<Stored> {
         let authority = Some(self.authority.clone()?);
         others.into_iter().find(|other| self.accepts(other)).or_else(|| {
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_founders_certificate_lasts_until_it_is_due_or_the_ca_changes() {
+    fn the_first_certificate_is_kept_until_renewal_or_ca_rotation() {
         let [founder, newcomer] = ["a", "b"].map(|name| Stored::generate(name, 2026).unwrap());
         let shared = view(2026, "ca").choose(founder.clone(), Vec::new(), "a").unwrap();
         assert_eq!(shared.certificate, founder.certificate);

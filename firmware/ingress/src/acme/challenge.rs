@@ -77,7 +77,7 @@ pub(super) async fn clean_up(job: &mut Job) -> Result<(), Failure> {
     job.save().await
 }
 
-/// Publishes the response and asks for validation. Returns the lock on the TXT record.
+/// Publishes the response and requests validation. Returns the lock on the TXT record.
 async fn respond(job: &mut Job, order: &mut Order) -> Result<Option<OwnedMutexGuard<()>>, Failure> {
     let mut authorizations = order.authorizations();
     let Some(authorization) = authorizations.next().await else { return Ok(None) };
@@ -168,7 +168,7 @@ struct Probe<'a> {
     response: &'a str,
 }
 
-/// What a node's HTTP port does with a [`Probe`].
+/// The response of a node's HTTP port to a [`Probe`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reply {
     Served,

@@ -1,4 +1,4 @@
-//! Why an attempt ended, in words for the administrator.
+//! ACME failures, with messages for the administrator.
 
 use std::{io, time::Duration};
 
@@ -6,7 +6,7 @@ use instant_acme::{Error, Problem};
 
 const DETAIL_CHARACTERS_MAX: usize = 300;
 
-/// The end of an unsuccessful step.
+/// The error of a failed step.
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) kind: Kind,

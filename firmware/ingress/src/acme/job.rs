@@ -15,7 +15,7 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, watch};
 
 use super::failure::{Failure, Kind};
 
-/// What the jobs of one leader share.
+/// The state shared by one leader's jobs.
 pub(super) struct Shared {
     pub(super) states: watch::Receiver<Arc<ClusterState>>,
     propose: Propose,

@@ -1,4 +1,4 @@
-//! Takes an order from any state to a stored certificate, and asks when to renew it.
+//! Takes an order from any state to a stored certificate, and queries its renewal window.
 
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ pub(super) async fn obtain(job: &mut Job) -> Result<(), Failure> {
     job.save().await
 }
 
-/// Stores the CA's suggested renewal window if it changed, and returns when to ask again.
+/// Stores the CA's suggested renewal window if it changed, and returns when to check again.
 pub(super) async fn check_renewal(job: &mut Job) -> Result<Timestamp, Failure> {
     let mut session = Session::new(job);
     let delay = match renewal_window(job, &mut session).await {
@@ -122,7 +122,7 @@ async fn advance(job: &mut Job, session: &mut Session) -> Result<Certificate, Fa
     certificate::accept(&job.name, chain, key, &job.settings.directory)
 }
 
-/// The stored order, unless the CA says that it can no longer yield a certificate.
+/// The stored order, unless the CA reports that it can no longer yield a certificate.
 async fn resume(job: &Job, account: &Account) -> Result<Option<(Order, Content)>, Failure> {
     let Some(AcmeOrder { url, key }) = job.entry.order.clone() else { return Ok(None) };
     match account.order(url).await {

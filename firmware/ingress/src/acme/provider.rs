@@ -32,11 +32,11 @@ pub(super) struct Provider {
     token: String,
 }
 
-/// The place of a TXT record at the provider.
+/// The location of a TXT record at the provider.
 #[derive(Debug)]
 pub(super) struct Record {
     pub(super) name: String,
-    /// What only one job may use at a time.
+    /// The key of the lock that serializes jobs on this record.
     pub(super) resource: String,
     /// The zone, as the API names it.
     zone: String,

@@ -26,10 +26,10 @@ const ALIASES_MAX: usize = 8;
 const NAME_SERVERS_MAX: usize = 10;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(180);
-/// The CA asks from several continents, whose anycast instances may lag behind the nearest.
+/// The CA queries from several continents, whose anycast instances may lag behind the nearest.
 const ANYCAST_DELAY: Duration = Duration::from_secs(30);
 
-/// Some recursive resolvers.
+/// A set of recursive resolvers.
 pub(super) struct Resolver(Vec<SocketAddr>);
 
 impl Resolver {
@@ -70,8 +70,8 @@ impl Resolver {
             .advise("correct it"))
     }
 
-    /// Waits until every name server that responds has the value. It asks the zone's own servers,
-    /// because a resolver caches the record's absence.
+    /// Waits until every name server that responds has the value. It queries the zone's own
+    /// servers, because a resolver caches the record's absence.
     pub(super) async fn wait_for_text(&self, name: &str, value: &str) -> bool {
         let (started, authorities) = (Instant::now(), self.name_servers(name).await);
         let (servers, delay) = match authorities.is_empty() {
@@ -120,7 +120,7 @@ impl Resolver {
     }
 }
 
-/// The values of a name's own records; `None` if the server does not say.
+/// The values of a name's own records; `None` if the server gives no usable response.
 async fn query(server: SocketAddr, name: &str, kind: Rtype) -> Option<Vec<String>> {
     let name: Name<Vec<u8>> = name.parse().ok()?;
     let (mut id, mut builder) = ([0; 2], MessageBuilder::new_vec().question());

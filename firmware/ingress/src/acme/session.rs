@@ -16,7 +16,7 @@ const POLL_MIN: Duration = Duration::from_millis(250);
 const POLL_MAX: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// One job's conversation with the CA.
+/// One job's session with the CA.
 pub(super) struct Session {
     pub(super) transport: Transport,
     /// The URL of the account in use.

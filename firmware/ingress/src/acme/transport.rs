@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use super::failure::Failure;
 
-/// The interval of renewal information that names none, or cannot be fetched (RFC 9773).
+/// The polling interval if renewal information specifies none or cannot be fetched (RFC 9773).
 pub(super) const CHECK_DEFAULT: Duration = Duration::from_secs(6 * 3_600);
 const TIMEOUT: Duration = Duration::from_secs(60);
 const BODY_BYTES_MAX: usize = 256 * 1_024;

@@ -26,7 +26,7 @@ async fn serve(router: Router) -> (String, JoinHandle<()>) {
 fn archive(name: &str) -> Vec<u8> {
     let image = ImageBuilder::new().file("/tool", FileContent::Bytes(vec![b'a'; 300_000]), 0o755);
     let mut archive = Vec::new();
-    image.write_archive(&name.parse().expect("a name"), &mut archive).expect("memory takes it");
+    image.write_archive(&name.parse().expect("a name"), &mut archive).expect("in-memory write");
     archive
 }
 
@@ -46,7 +46,7 @@ async fn a_missing_image_is_fetched_from_upstream_and_cached() {
         assert_eq!(far.board(1).send("POST", "/images/load", archive(name)).await.status, 200);
     }
     let (address, serving) = serve(far.router(1)).await;
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     // A dead proxy makes Docker Hub itself unreachable.
     let proxies = Proxies::new("http://127.0.0.1:1", "", "").expect("an address");
     let registries = RegistryOptions { mirrors: vec![address], proxies, ..Default::default() };
@@ -57,7 +57,7 @@ async fn a_missing_image_is_fetched_from_upstream_and_cached() {
     world.add_board(1, FakeBoard { images: Some(images), ..FakeBoard::new(1) });
 
     let path = "/v2/library/tool/manifests/latest";
-    assert_eq!(ask(&world, path, false).await.status, 404, "at its other port it is no mirror");
+    assert_eq!(ask(&world, path, false).await.status, 404, "only the mirror port mirrors");
     let manifest = ask(&world, path, true).await;
     assert_eq!(manifest.status, 200, "{}", String::from_utf8_lossy(&manifest.body));
     let digest = manifest.headers["docker-content-digest"].to_str().expect("a digest").to_owned();

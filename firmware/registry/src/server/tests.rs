@@ -7,13 +7,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 
-/// Sends a request over a connection of its own, without TLS, and returns the status code.
+/// Sends a request on a new connection, without TLS, and returns the status code.
 async fn ask(server: SocketAddr, request: &str) -> String {
     let mut stream = TcpStream::connect(server).await.expect("it listens");
     let request = format!("{request}\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.expect("it is sent");
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("it is answered");
+    stream.read_to_string(&mut answer).await.expect("a response");
     answer.split_whitespace().nth(1).unwrap_or_default().to_owned()
 }
 
@@ -29,7 +29,7 @@ async fn plain_http_is_accepted_only_from_the_node_itself() {
         .expect("it speaks TLS")
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(ServerCertificate::default()));
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let clock = Clock::load(folder.path(), Timestamp::default()).expect("a clock");
     let config = Arc::new(config);
     let mut served = Vec::new();
@@ -45,10 +45,10 @@ async fn plain_http_is_accepted_only_from_the_node_itself() {
         served.push(listener.local_addr().expect("it has one"));
         tokio::spawn(async move { server.serve(listener).await });
     }
-    let [own, other] = served[..] else { panic!("two listen") };
+    let [own, other] = served[..] else { panic!("expected two listeners") };
     assert_eq!(ask(own, "GET /v2/ HTTP/1.1").await, "200");
     assert_eq!(ask(own, "POST /v2/a/blobs/uploads/ HTTP/1.1").await, "202");
-    assert_eq!(ask(own, "GET /services HTTP/1.1").await, "400", "it is a registry and no more");
+    assert_eq!(ask(own, "GET /services HTTP/1.1").await, "400", "only the registry is served");
     assert_eq!(ask(other, "GET /v2/ HTTP/1.1").await, "401");
     let bearer =
         |what: &str, token: &str| format!("{what} HTTP/1.1\r\nAuthorization: Bearer {token}");

@@ -68,7 +68,7 @@ impl Upstream {
                         let _ = errors.try_send(error);
                     }
                 }
-                // rumqttc has given up on a silent broker.
+                // rumqttc has given up on an unresponsive broker.
                 newer = accept(&listener) => next = Some(newer),
             }
         }

@@ -1,4 +1,4 @@
-// The fields for what an entry leaves to the user, at its installation or in a new version.
+// The form fields for an entry's user-supplied values, in an installation or update.
 
 import { sentence } from '../../lib/format.js';
 import { Checkbox, html, TextField, useId, useResource } from '../../ui.js';

@@ -62,7 +62,7 @@ export function ProtectionNotice() {
     ${isOpen && html`<${EnableDialog} onClose=${() => setOpen(false)} />`}`;
 }
 
-/** An application's loss, which opens the reason. @type {(props: {name: string, isStack: boolean}) => View} */
+/** Shows the potential data loss; a click explains it. @type {(props: {name: string, isStack: boolean}) => View} */
 export function Loss({ name, isStack }) {
   const [isOpen, setOpen] = useState(false);
   const { tone, label, text } = lossOf(name);

@@ -15,7 +15,7 @@ const EXIT_CODES = { 126: 'not executable', 127: 'command not found', 137: 'kill
 const CAUSES = { restarted: 'Restarted', updated: 'Replaced by an update', moved: 'Moved', balanced: 'Rebalanced' };
 const EXITS_SHOWN = 20;
 const HEALTH_INTERVAL = 5000;
-// Each takes a request. The health of further tasks is read on demand.
+// Each task needs a request. The health of further tasks is read on demand.
 const HEALTH_POLLED = 8;
 
 /** @param {{id: string | null}} props @returns {View} */

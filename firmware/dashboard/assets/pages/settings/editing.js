@@ -1,4 +1,4 @@
-// What the dialogs of the Settings page share.
+// Helpers shared by the dialogs of the Settings page.
 
 import { Button, html, useState } from '../../ui.js';
 

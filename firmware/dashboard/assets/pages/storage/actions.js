@@ -1,4 +1,4 @@
-// What can be done with a volume, for menus and buttons.
+// The actions on a volume, for menus and buttons.
 
 import { del, download, post, url } from '../../lib/api.js';
 import { bytes, count, dateTime } from '../../lib/format.js';

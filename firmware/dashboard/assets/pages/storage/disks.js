@@ -59,7 +59,7 @@ function DeviceTable({ list, reload, open }) {
   const eraseAndAdopt = async ({ node, device }) => {
     const created = await erase(node, device);
     await reload();
-    // The user may have closed the question and turned to something else.
+    // The user may have closed the dialog and turned to something else.
     if (created && !document.querySelector('dialog[open]')) open(AdoptDialog, { node: node.Node, device: created });
   };
   /** A disk that another node has adopted can be adopted again here. @type {(row: Row) => View} */

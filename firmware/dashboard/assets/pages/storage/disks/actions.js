@@ -11,7 +11,7 @@ import { describeDevice, isWritableExt4 } from './model.js';
 const send = (node, verb, body) => post(url`/bramble/node-disks/${verb}`, body, { query: { node } });
 
 /**
- * Resolves to the new partition. The node refuses if the disk is no longer the one that the question showed.
+ * Resolves to the new partition. The node refuses if the disk is no longer the one that the dialog showed.
  * @type {(node: NodeDisks, disk: Device) => Promise<Device | undefined>}
  */
 export async function erase({ Node, Devices }, disk) {
