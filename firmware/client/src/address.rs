@@ -38,9 +38,9 @@ pub(crate) enum Address {
     Socket(PathBuf),
     /// TLS with a client certificate.
     Board {
-        /// Its name or address.
+        /// The node's hostname or address.
         host: String,
-        /// Its port.
+        /// The TCP port.
         port: u16,
         /// The trusted CA and the client certificate.
         config: Arc<ClientConfig>,
@@ -115,10 +115,10 @@ impl fmt::Display for Address {
     }
 }
 
-/// `host:port`, `host`, `[address]:port` as host and port.
+/// Splits `host:port`, `host` or `[address]:port` into host and port.
 fn split(board: &str) -> Option<(String, u16)> {
     let (host, port) = match board.rsplit_once(':') {
-        // The colons of an IPv6 address stand in brackets.
+        // The colons of an IPv6 address are inside brackets.
         Some((host, port)) if !port.ends_with(']') => (host, port.parse().ok()?),
         _ => (board, PORT),
     };
@@ -161,7 +161,7 @@ mod tests {
             assert_eq!(address.to_string(), "unix:///run/x.sock");
         }
         for host in [None, Some("")] {
-            let address = Address::parse(host, None).expect("the usual one");
+            let address = Address::parse(host, None).expect("the default socket");
             assert_eq!(address.to_string(), format!("unix://{DEFAULT_SOCKET}"));
         }
         assert!(Address::parse(Some("ssh://pi"), None).is_err());

@@ -43,7 +43,7 @@ pub struct Client {
 pub(crate) struct Refused {
     /// Docker's status code.
     pub(crate) status: StatusCode,
-    /// Why, and what to do.
+    /// The error message, with any suggested fix.
     pub(crate) message: String,
     /// Whether the request may still take effect.
     is_uncertain: bool,
@@ -91,7 +91,7 @@ impl Query {
         value.into_iter().fold(self, |query, value| query.with(key, value))
     }
 
-    /// The `filters` of a list: `key=value` each, as on the command line.
+    /// Adds the `filters` parameter from `key=value` command-line arguments.
     pub(crate) fn with_filters(self, filters: &[String]) -> Result<Self> {
         if filters.is_empty() {
             return Ok(self);
@@ -107,7 +107,7 @@ impl Query {
     }
 }
 
-/// A body of JSON.
+/// Serializes a value as a JSON request body.
 pub(crate) fn json_body(value: &impl Serialize) -> Result<Body> {
     Ok(full(serde_json::to_vec(value)?))
 }
@@ -117,7 +117,7 @@ fn carried(method: &Method, value: &Value) -> Result<Body> {
     if *method == Method::DELETE { Ok(no_body()) } else { json_body(value) }
 }
 
-/// No body.
+/// An empty request body.
 pub(crate) fn no_body() -> Body {
     full(Bytes::new())
 }
@@ -170,7 +170,7 @@ impl Client {
         self.call(Method::GET, path, query, no_body()).await
     }
 
-    /// Posts JSON and reads the answer.
+    /// Posts JSON and deserializes the response.
     pub async fn post<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -222,7 +222,7 @@ impl Client {
         }
     }
 
-    /// Sends a request and reads its whole answer; an empty one is `null`.
+    /// Sends a request and deserializes the response. An empty body is read as `null`.
     pub(crate) async fn call<T: DeserializeOwned>(
         &self,
         method: Method,

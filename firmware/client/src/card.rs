@@ -18,5 +18,5 @@ pub(crate) mod settings;
 pub(crate) mod signature;
 pub(crate) mod writing;
 
-/// The settings' file on a card's first partition.
+/// The settings file on an SD card's first partition.
 pub(crate) const SETTINGS_FILE: &str = "bramble.toml";

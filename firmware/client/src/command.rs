@@ -120,7 +120,7 @@ impl Connection {
     }
 }
 
-/// What a client can ask for.
+/// The top-level CLI commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Manage nodes
@@ -281,9 +281,9 @@ mod tests {
         command: Command,
     }
 
-    /// clap checks names, shorts and positions only when a verb is used; this uses them all.
+    /// clap validates a subcommand's definition only when it is used, so this test builds them all.
     #[test]
-    fn every_verb_and_flag_is_sound_and_says_what_it_does() {
+    fn every_command_and_flag_is_valid_and_has_help() {
         Line::command().debug_assert();
         let mut verbs = vec![Line::command()];
         while let Some(verb) = verbs.pop() {
@@ -297,8 +297,8 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::too_many_lines, reason = "a line for each verb")]
-    fn dockers_words_are_understood() {
+    #[expect(clippy::too_many_lines, reason = "one line per command")]
+    fn docker_command_syntax_is_accepted() {
         for line in [
             "service ls --filter name=web -q",
             "service create --name web -p 80:80 --mode global whoami --flag x",

@@ -63,8 +63,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_context_is_found_by_its_name_or_because_it_is_in_use() {
-        let docker = tempfile::tempdir().expect("a folder");
+    fn the_named_or_current_context_is_found() {
+        let docker = tempfile::tempdir().expect("a directory");
         let write = |path: &str, value: Value| {
             let path = docker.path().join(path);
             fs::create_dir_all(path.parent().expect("it has one")).expect("made");
@@ -77,13 +77,13 @@ mod tests {
         let find = |name| find(docker.path(), name);
         let certificates = docker.path().join("contexts/tls/aa/docker");
         let home = Some(DockerContext { host: "tcp://pi:2376".to_owned(), certificates });
-        assert_eq!(find(Some("home")).expect("it is there"), home);
+        assert_eq!(find(Some("home")).expect("it exists"), home);
         assert_eq!(find(None).expect("none is in use"), None);
         write("config.json", json!({"currentContext": "home"}));
-        assert_eq!(find(None).expect("it is there"), home);
-        assert_eq!(find(Some("default")).expect("that is no context"), None);
+        assert_eq!(find(None).expect("it exists"), home);
+        assert_eq!(find(Some("default")).expect("the context does not exist"), None);
         write("config.json", json!({"currentContext": "desktop"}));
-        assert_eq!(find(None).expect("it is there"), None, "that is no board of this cluster");
+        assert_eq!(find(None).expect("it exists"), None, "the context does not use TLS");
         assert!(find(Some("work")).expect_err("there is none").to_string().contains("work"));
     }
 }

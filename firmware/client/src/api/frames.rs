@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_are_cut_where_they_end() -> Result<()> {
+    fn frames_are_split_at_their_boundaries() -> Result<()> {
         let bytes = [frame(Channel::Stdout, b"one\n"), frame(Channel::Stderr, b"two\n")].concat();
         let mut buffer = BytesMut::new();
         let mut lines = Vec::new();

@@ -17,7 +17,7 @@ pub(crate) async fn answer(listener: UnixListener, script: &[(&str, &str)]) -> V
         let request = String::from_utf8_lossy(&request);
         asked.push(request.split(" HTTP").next().unwrap_or_default().to_owned());
         let answer = format!("HTTP/1.1 {head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        stream.write_all(answer.as_bytes()).await.expect("an answer");
+        stream.write_all(answer.as_bytes()).await.expect("a response");
     }
     asked
 }

@@ -18,14 +18,14 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 /// Cluster resources with a `/create` endpoint.
 const OBJECTS: [&str; 5] = ["/services/", "/secrets/", "/configs/", "/networks/", "/nodes/"];
 
-/// How the object shows whether a change was made.
+/// The object state that shows that a change was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Sign {
     /// The object exists.
     There,
     /// The object no longer exists.
     Gone,
-    /// It has a later version than this one.
+    /// The object's version is greater than this one.
     Later(u64),
 }
 
@@ -89,14 +89,15 @@ impl Client {
     }
 }
 
-/// Whether the change may have been made all the same.
+/// Whether the change may have been applied despite the error.
 pub(super) fn is_uncertain(error: &Error) -> bool {
     error.downcast_ref::<Refused>().is_some_and(|refused| refused.is_uncertain)
 }
 
 /// Deserializes a response.
 pub(crate) fn read<T: serde::de::DeserializeOwned>(answer: &Value) -> Result<T> {
-    // From bytes, as all other answers: a second reader for each type would be in the binary, too.
+    // Parse from bytes, like all other responses: a second deserializer for each type would enlarge
+    // the binary.
     serde_json::from_slice(answer.to_string().as_bytes()).context("invalid response from the node")
 }
 

@@ -22,13 +22,13 @@ pub(crate) enum ChecksumError {
         #[source]
         source: io::Error,
     },
-    /// The checksum's file holds something else.
+    /// The checksum file does not contain a checksum.
     #[error("{path} contains no SHA-256 checksum")]
     NoSum {
         /// The checksum file.
         path: PathBuf,
     },
-    /// The sums differ.
+    /// The checksums differ.
     #[error(
         "{path} is corrupt or a different image: its SHA-256 checksum is {found}, expected \
          {expected}"
@@ -43,7 +43,7 @@ pub(crate) enum ChecksumError {
     },
 }
 
-/// Where the checksum of an image is.
+/// The path of an image's checksum file.
 pub(crate) fn beside(image: &Path) -> PathBuf {
     let mut name = image.as_os_str().to_owned();
     name.push(".sha256");
@@ -75,7 +75,7 @@ pub(crate) fn verify(image: &Path, tell: impl FnMut(u64)) -> Result<bool, Checks
     }
 }
 
-/// Writes the sum of the image beside it.
+/// Writes the image's checksum file.
 pub(crate) fn renew(image: &Path) -> Result<(), ChecksumError> {
     let name = image.file_name().unwrap_or_default().to_string_lossy();
     let line = format!("{}  {name}\n", sum_of(image, |_| {})?);

@@ -9,7 +9,7 @@ use std::{
 
 /// Maximum depth of stacked devices, such as LVM on LUKS on RAID.
 const LAYERS_MAX: usize = 8;
-/// Bytes of what sysfs calls a sector, whatever the disk's own are.
+/// The sector size in sysfs, regardless of the physical one.
 const SECTOR: u64 = 512;
 
 /// The local disks as reported by the kernel.
@@ -33,13 +33,13 @@ struct Mount {
 /// A disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Disk {
-    /// Its name: `sda`, `mmcblk0`.
+    /// The kernel name, such as `sda` or `mmcblk0`.
     pub(crate) name: String,
     /// The vendor's model name.
     pub(crate) model: String,
-    /// Bytes.
+    /// The size in bytes.
     pub(crate) size: u64,
-    /// Whether it may be taken out: a card, a stick, anything by USB.
+    /// Whether the disk is removable, such as an SD card or any USB disk.
     pub(crate) is_removable: bool,
     /// Whether it is write-protected.
     pub(crate) is_read_only: bool,
@@ -75,7 +75,7 @@ pub(crate) enum RefusedError {
         /// The disk it is on.
         disk: String,
     },
-    /// It is in use.
+    /// The device is in use.
     #[error("{path} is in use and was not modified: {uses}")]
     InUse {
         /// The device.
@@ -83,7 +83,7 @@ pub(crate) enum RefusedError {
         /// Its current uses.
         uses: String,
     },
-    /// It is write-protected.
+    /// The device is write-protected.
     #[error("{path} is write-protected: check the lock switch on the SD card or its adapter")]
     ReadOnly {
         /// The device.
@@ -112,7 +112,7 @@ impl Disks {
         })
     }
 
-    /// Disks that a card could be: removable and not empty.
+    /// The disks that could be the SD card: those that are removable and have a medium.
     pub(crate) fn candidates(&self) -> Vec<Disk> {
         let mut names: Vec<String> = entries(&self.sys.join("block"));
         names.sort();
@@ -220,7 +220,7 @@ fn mounts(text: &str) -> Vec<Mount> {
     text.lines().filter_map(mount).collect()
 }
 
-/// A field without the kernel's `\040` for a blank.
+/// Decodes the kernel's escapes in a field, such as `\040` for a space.
 fn unescaped(field: &str) -> String {
     [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")]
         .into_iter()

@@ -12,16 +12,16 @@ use bramble_images::zstd_decoder;
 
 use super::medium::first_partition;
 
-/// Bytes that are read at a time.
+/// The size of one read.
 pub(crate) const PIECE: usize = 1 << 20;
-/// Holes are left in copies at multiples of this.
+/// The granularity of holes in a sparse copy.
 const HOLE: usize = 64 << 10;
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 /// An image cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ImageError {
-    /// It cannot be read.
+    /// The image cannot be read.
     #[error("cannot read {path}")]
     Read {
         /// The affected path.
@@ -35,10 +35,10 @@ pub(crate) enum ImageError {
     NoImage {
         /// The affected path.
         path: PathBuf,
-        /// What is missing.
+        /// The reason for rejecting the file.
         reason: &'static str,
     },
-    /// A copy of it cannot be written.
+    /// The copy cannot be written.
     #[error("cannot write {path}")]
     Write {
         /// The affected path.
@@ -103,12 +103,12 @@ impl Image {
         self.length
     }
 
-    /// Bytes of the file, compressed as it may be.
+    /// The size of the image file, before any decompression.
     pub(crate) fn file_length(&self) -> u64 {
         self.file_length
     }
 
-    /// How many of them were read.
+    /// The number of bytes read from the image file so far.
     pub(crate) fn consumed(&self) -> u64 {
         (&self.file).stream_position().unwrap_or(0)
     }
@@ -180,13 +180,13 @@ mod tests {
 
     use super::*;
 
-    /// A card's first sector in a zstd frame with a window of that many bytes, as a power of two.
+    /// A zstd frame with a disk image's first sector and a window of `2^window_log` bytes.
     fn frame(window_log: u8) -> tempfile::NamedTempFile {
         let mut sector = vec![0; 512];
         sector[450] = 0x0c;
         sector[454..462].copy_from_slice(&[8, 0, 0, 0, 8, 0, 0, 0]);
         sector[510..].copy_from_slice(&[0x55, 0xaa]);
-        // The last block, not compressed, of 512 bytes.
+        // The frame has one final, uncompressed block of 512 bytes.
         let head = [&ZSTD_MAGIC[..], &[0, (window_log - 10) << 3, 0x01, 0x10, 0]];
         let file = tempfile::NamedTempFile::new().expect("a file");
         fs::write(file.path(), [&head.concat()[..], &sector].concat()).expect("it is written");

@@ -14,13 +14,13 @@ use bramble_host::{
 
 use super::SETTINGS_FILE;
 
-/// Types of a partition with FAT32.
+/// The MBR partition types for FAT32.
 const FAT32_TYPES: [u8; 2] = [0x0b, 0x0c];
 
-/// The settings on a medium cannot be reached.
+/// The settings on a medium cannot be accessed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MediumError {
-    /// It cannot be opened.
+    /// The medium cannot be opened.
     #[error("cannot open {path}")]
     Open {
         /// The affected path.
@@ -29,13 +29,13 @@ pub(crate) enum MediumError {
         #[source]
         source: io::Error,
     },
-    /// Something uses the device.
+    /// The device is in use.
     #[error("{path} is in use: unmount its partitions first")]
     InUse {
         /// The affected path.
         path: PathBuf,
     },
-    /// It cannot be read.
+    /// The medium cannot be read.
     #[error("cannot read {path}")]
     Read {
         /// The affected path.
@@ -44,15 +44,15 @@ pub(crate) enum MediumError {
         #[source]
         source: io::Error,
     },
-    /// It is not a Bramble SD card or disk image.
+    /// The medium is not a Bramble SD card or disk image.
     #[error("{path} is not a Bramble SD card or disk image: {reason}")]
     NoCard {
         /// The affected path.
         path: PathBuf,
-        /// What is missing.
+        /// The reason for rejecting the medium.
         reason: &'static str,
     },
-    /// Its first partition cannot be used.
+    /// The first partition cannot be used.
     #[error("{path} cannot be used")]
     Volume {
         /// The affected path.
@@ -71,7 +71,7 @@ pub(crate) struct Medium {
 }
 
 impl Medium {
-    /// Opens it, for writing if need be.
+    /// Opens a medium, with write access if `is_written` is set.
     pub(crate) fn open(path: &Path, is_written: bool) -> Result<Self, MediumError> {
         let open = |source| MediumError::Open { path: path.to_owned(), source };
         let kind = path.metadata().map_err(open)?.file_type();
@@ -93,7 +93,7 @@ impl Medium {
         Ok(Self { path: path.to_owned(), disk })
     }
 
-    /// The text of the settings' file.
+    /// Reads the settings file.
     pub(crate) fn read_settings(&mut self) -> Result<Vec<u8>, MediumError> {
         let mut volume = self.volume()?;
         let content = volume.find(SETTINGS_FILE).and_then(|entry| volume.read(&entry));
@@ -122,7 +122,7 @@ impl Medium {
             .read(0, &mut sector)
             .map_err(|source| MediumError::Read { path: self.path.clone(), source })?;
         let (start, length) = if &sector[82..87] == b"FAT32" {
-            // The first partition itself was named.
+            // The path names the first partition instead of the whole disk.
             (0, self.disk.bytes())
         } else {
             first_partition(&sector).map_err(no_card)?
@@ -135,7 +135,7 @@ impl Medium {
     }
 }
 
-/// Where the first partition begins, and how long it is, in bytes.
+/// The offset and length of the first partition, in bytes.
 pub(crate) fn first_partition(sector: &[u8; 512]) -> Result<(u64, u64), &'static str> {
     if sector[510..] != [0x55, 0xaa] {
         return Err("it has no partition table");

@@ -102,7 +102,7 @@ impl Settings {
         }
     }
 
-    /// Where the value is in the text.
+    /// The byte range of a setting's value in the text.
     fn span(&self, section: &str, key: &str) -> Option<std::ops::Range<usize>> {
         Document::parse(self.text.as_str()).ok()?.get(section)?.get(key)?.span()
     }

@@ -10,10 +10,10 @@ use minisign_verify::{PublicKey, Signature};
 
 use super::image::read_chunks;
 
-/// Bytes of a key's or a signature's file, at most.
+/// The size limit of a key or signature file.
 const TEXT_BYTES_MAX: u64 = 4 << 10;
 
-/// An image is not signed by a key that is trusted.
+/// An image is not signed by a trusted key.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SignatureError {
     /// A file cannot be read.
@@ -31,7 +31,7 @@ pub(crate) enum SignatureError {
          by `bramble card --out`); verify the original image, or omit --trust"
     )]
     Missing {
-        /// Where it should be.
+        /// The expected path of the signature.
         path: PathBuf,
     },
     /// The file is not a public key.
@@ -52,13 +52,13 @@ pub(crate) enum SignatureError {
         #[source]
         source: minisign_verify::Error,
     },
-    /// Another key made the signature.
+    /// The signature was made with an untrusted key.
     #[error("{path} was not signed by any key given with --trust")]
     Untrusted {
         /// The signature.
         path: PathBuf,
     },
-    /// The signature is of another file.
+    /// The signature does not match the image.
     #[error("{path} is corrupt or a different image: its signature does not match")]
     Differs {
         /// The image.
@@ -66,7 +66,7 @@ pub(crate) enum SignatureError {
     },
 }
 
-/// Where the signature of an image is.
+/// The path of an image's signature file.
 pub(crate) fn beside(image: &Path) -> PathBuf {
     let mut name = image.as_os_str().to_owned();
     name.push(".minisig");
@@ -113,7 +113,7 @@ pub(crate) fn verify(
         .ok_or_else(|| SignatureError::Differs { path: image.to_owned() })
 }
 
-/// A short file's text.
+/// Reads a small text file.
 fn text(path: &Path) -> Result<String, SignatureError> {
     let read = || {
         if fs::metadata(path)?.len() > TEXT_BYTES_MAX {
@@ -135,7 +135,7 @@ mod tests {
 
     /// A directory with an image, public keys `a` and `b`, and a signature by `a`.
     fn signed() -> tempfile::TempDir {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let image = vec![7; (PIECE * 2) + 5];
         for name in ["b", "a"] {
             let pair = KeyPair::generate_unencrypted_keypair().expect("keys");
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn another_key_another_image_and_no_signature_are_refused() {
+    fn untrusted_mismatched_and_missing_signatures_are_refused() {
         let folder = signed();
         let path = |name: &str| folder.path().join(name);
         let refused = |keys: &[&str]| {

@@ -20,7 +20,7 @@ const FLUSH_EVERY: u64 = 16 << 20;
 /// Buffer alignment for `O_DIRECT`.
 const ALIGNMENT: usize = 4_096;
 
-/// The disk does not hold the image.
+/// The image could not be written and verified.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WriteError {
     /// The image cannot be read.
@@ -40,9 +40,9 @@ pub(crate) enum WriteError {
     TooSmall {
         /// The affected path.
         path: PathBuf,
-        /// Bytes that it has.
+        /// The disk's size in bytes.
         size: u64,
-        /// Bytes that it would need, as far as is known.
+        /// A lower bound for the required size in bytes.
         needed: u64,
     },
     /// A write failed.
@@ -56,7 +56,7 @@ pub(crate) enum WriteError {
         #[source]
         source: io::Error,
     },
-    /// It cannot be read back.
+    /// The disk cannot be read back.
     #[error("failed to read back {path} at byte {at}; the SD card is worn out or was removed")]
     ReadBack {
         /// The affected path.
@@ -67,7 +67,7 @@ pub(crate) enum WriteError {
         #[source]
         source: io::Error,
     },
-    /// What is read is not what was written.
+    /// The data read back differs from the image.
     #[error("verification of {path} failed: the SD card is worn out or counterfeit")]
     Differs {
         /// The affected path.
@@ -75,7 +75,7 @@ pub(crate) enum WriteError {
     },
 }
 
-/// How far the work has come.
+/// The progress of writing and verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Bytes of the image file written so far.

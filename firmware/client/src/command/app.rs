@@ -17,7 +17,7 @@ use super::{
 };
 use crate::api::{Client, Query, escape};
 
-/// How much of a tagline a table shows.
+/// The maximum length of a tagline in a table.
 const TAGLINE_CHARACTERS: usize = 60;
 
 /// The application catalogue.

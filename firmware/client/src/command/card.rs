@@ -34,14 +34,14 @@ const SECRETS: [(&str, &str); 5] = [
     ("wifi", "password"),
     ("owner", "password"),
 ];
-/// What is shown in place of a secret.
+/// The placeholder for a secret value.
 const HIDDEN: &str = "(set)";
 
-/// Change the settings on a card, in a card image, or in a bramble.toml
+/// Edit the settings on an SD card, in a disk image or in a bramble.toml
 ///
-/// Only bramble.toml on the first partition changes, in place; its comments and other settings stay.
-/// An image that is compressed (.img.zst) is written to --out and changed there. Values that a board
-/// would refuse are refused here.
+/// Only bramble.toml on the first partition is modified, in place; its comments and other settings
+/// are kept. A compressed image (.img.zst) is decompressed to --out and edited there. Values that a
+/// node would reject are rejected here.
 #[derive(Debug, Args)]
 pub struct Card {
     /// Disk image, SD card device (/dev/sdX) or bramble.toml
@@ -68,11 +68,11 @@ pub struct Card {
     format: Option<String>,
 }
 
-/// Where the settings are.
+/// The location of the settings.
 enum Place {
-    /// On a card or in its image.
+    /// An SD card or disk image.
     Medium(Medium),
-    /// In a file of their own.
+    /// A standalone `bramble.toml`.
     Text(PathBuf),
 }
 
@@ -99,7 +99,7 @@ impl Card {
         self.tell(&settings, &outcome, &now)
     }
 
-    /// Finds the settings, in a copy of the image if one was asked for.
+    /// Locates the settings, in a copy of the image if `--out` is set.
     fn place(&self, is_changing: bool) -> Result<Place> {
         if self.file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml")) {
             if self.out.is_some() {
@@ -174,7 +174,7 @@ impl Place {
     fn write(&mut self, settings: &Settings, image: &Path) -> Result<()> {
         match self {
             Self::Medium(medium) => {
-                // A checksum beside an image that is changed must change too, if it was right.
+                // If the image has a valid checksum file, that file must be updated with the image.
                 let is_image = image.is_file() && checksum::beside(image).exists();
                 let is_in_place = medium.path() == image;
                 if is_image && is_in_place {
@@ -202,7 +202,7 @@ impl Place {
 /// The configuration errors that a node would report.
 fn problems(settings: &Settings) -> Vec<String> {
     let (config, problems) = Config::read_with_lines(settings.text());
-    // Lines move when others are added above them.
+    // Inserting a setting changes the line numbers of those below it.
     let mut problems = Vec::from_iter(problems.into_iter().map(|(_, text)| text));
     if !config.cluster.names_one() {
         problems.push(NO_CLUSTER.to_owned());

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::api::{Client, Query, next_chunk, read};
 
-/// The cluster itself.
+/// The subcommands of `bramble cluster`.
 #[derive(Debug, Subcommand)]
 pub enum Cluster {
     /// Show the leader, the managers and the status of each node
@@ -96,7 +96,7 @@ pub struct Update {
     hold_updates: Option<bool>,
 }
 
-/// As what a machine joins.
+/// The role of a joining node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Role {
     /// Runs tasks
@@ -152,7 +152,7 @@ impl Cluster {
     }
 }
 
-/// 32 random bytes as `bramble.toml` takes them.
+/// Generates 32 random bytes, hex-encoded for `bramble.toml`.
 pub(super) fn generate_key() -> Result<String> {
     let mut key = [0; 32];
     getrandom::fill(&mut key)

@@ -22,7 +22,7 @@ use crate::api::{Client, Query, escape, json_body};
 const ROUTE: &str = "/bramble/disks";
 const NODE_ROUTE: &str = "/bramble/node-disks";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A check of the file system may come first.
+/// Long enough for a file system check before the mount.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const MOVE_TIMEOUT: Duration = Duration::from_secs(12 * 3_600);
 const PASSWORD_BYTES: u64 = 4_096;

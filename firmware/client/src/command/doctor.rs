@@ -19,7 +19,7 @@ use self::survey::Survey;
 use super::output::print;
 use crate::api::Client;
 
-/// Where the support bundle goes.
+/// The arguments of `bramble doctor`.
 #[derive(Debug, Args)]
 pub struct Doctor {
     /// File for the support bundle, which must not exist (default: bramble-support-TIME.tar.gz)

@@ -20,7 +20,7 @@ use crate::api::{Client, Query, escape};
 /// The read limit, larger than any valid secret or config.
 const CONTENT_BYTES: u64 = 2 * 1_024 * 1_024;
 
-/// Secrets and configs: what containers get as files.
+/// The subcommands of `bramble secret` and `bramble config`.
 #[derive(Debug, Subcommand)]
 pub enum Document {
     /// Create from a file or standard input

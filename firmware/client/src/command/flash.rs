@@ -21,12 +21,12 @@ use crate::card::{
     writing::{Step, write},
 };
 
-/// Write a card image to a card, and read it back
+/// Write a disk image to an SD card and verify it
 ///
-/// Without a device it lists the disks that could be the card. It refuses a disk that is mounted or
-/// in use in any other way, and asks before it writes. If FILE.sha256 lies beside the image, the
-/// image is compared with it first; with --trust, FILE.minisig must be a signature of it. What each
-/// board should know, `bramble card` writes onto the card or into the image.
+/// Without a device, the command lists the removable disks. It rejects a disk that is mounted or
+/// otherwise in use, and prompts before writing. If FILE.sha256 exists, the image is verified
+/// against it first; with --trust, FILE.minisig must be a valid signature. Use `bramble card` to
+/// write a node's settings to the SD card or the image.
 #[derive(Debug, Args)]
 pub struct Flash {
     /// Disk image (.img or .img.zst)
@@ -53,7 +53,7 @@ impl Flash {
         let disks = Disks::look()?;
         let (Some(file), Some(device)) = (&self.file, &self.device) else {
             if let Some(file) = &self.file {
-                // A wrong file is worth knowing of before the card is chosen.
+                // Report an invalid image before the user chooses a device.
                 Image::open(file)?;
                 check_signature(file, &self.trust, self.quiet)?;
             }
@@ -153,7 +153,7 @@ fn list(disks: &[Disk], format: Option<String>) -> Result<()> {
     table.print(&ListFormat { format, ..ListFormat::default() })
 }
 
-/// A bar for so many bytes.
+/// A progress bar that counts bytes.
 pub(super) fn bar(is_quiet: bool, message: &'static str, length: u64) -> ProgressBar {
     let template = "{msg:12} {bar:40} {percent}%  {bytes}/{total_bytes}  {eta} left";
     start_bar(Some(length), template, is_quiet).with_message(message)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-/// `3 minutes`, as Docker says it.
+/// Formats a duration as Docker does: `3 minutes`.
 pub(super) fn duration(elapsed: Duration) -> String {
     let seconds = elapsed.as_secs();
     let (minutes, hours, days) = (seconds / 60, (seconds + 1_800) / 3_600, seconds / 86_400);
@@ -23,7 +23,7 @@ pub(super) fn duration(elapsed: Duration) -> String {
     }
 }
 
-/// `3 d`: the largest unit alone, where there is little room.
+/// Formats only the largest unit, for narrow columns: `3 d`.
 pub(super) fn short_duration(elapsed: Duration) -> String {
     match elapsed.as_secs() {
         seconds @ 0..60 => format!("{seconds} s"),
@@ -33,7 +33,7 @@ pub(super) fn short_duration(elapsed: Duration) -> String {
     }
 }
 
-/// How long ago an RFC 3339 instant was: `3 minutes ago`; empty if it is none.
+/// Formats the age of an RFC 3339 timestamp: `3 minutes ago`. Empty if the timestamp is invalid.
 pub(super) fn ago(instant: &str, now: Timestamp) -> String {
     let Ok(then) = instant.parse::<Timestamp>() else { return String::new() };
     let elapsed = Duration::try_from(now.duration_since(then)).unwrap_or_default();
@@ -50,7 +50,7 @@ pub(super) fn binary_size(bytes: u64) -> String {
     scaled(bytes, 1_024, &["B", "KiB", "MiB", "GiB", "TiB"])
 }
 
-/// Three digits, rounded.
+/// Formats a size, rounded to three significant digits.
 fn scaled(bytes: u64, base: u64, units: &[&str]) -> String {
     let mut divisor = 1;
     let mut unit = 0;
@@ -72,7 +72,7 @@ fn scaled(bytes: u64, base: u64, units: &[&str]) -> String {
     format!("{text}{}", units[unit])
 }
 
-/// The first 12 characters of an id, without the kind of its digest.
+/// The first 12 characters of an ID, without the digest algorithm.
 pub(super) fn short_id(id: &str) -> &str {
     let id = id.strip_prefix("sha256:").unwrap_or(id);
     id.get(..12).unwrap_or(id)
@@ -86,7 +86,7 @@ pub(super) fn truncated(text: &str, width: usize, is_whole: bool) -> String {
     text.chars().take(width - 1).chain(['…']).collect()
 }
 
-/// `Running`, from `running`.
+/// Capitalizes the first letter.
 pub(super) fn capitalized(word: &str) -> String {
     let mut characters = word.chars();
     characters
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_dockers() {
+    fn durations_use_docker_format() {
         for (seconds, text) in [
             (0, "Less than a second"),
             (1, "1 second"),
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_dockers() {
+    fn sizes_use_docker_format() {
         assert_eq!(decimal_size(0), "0B");
         assert_eq!(decimal_size(12_300_000), "12.3MB");
         assert_eq!(decimal_size(4_500), "4.5kB");

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::api::{Client, Query, collect, escape};
 
-/// Images of the cluster, or on one board.
+/// The subcommands of `bramble image`.
 #[derive(Debug, Subcommand)]
 pub enum Image {
     /// List images and their disk usage on each node
@@ -195,7 +195,7 @@ async fn list(client: &Client, node: Option<&str>, format: &ListFormat) -> Resul
 /// Image disk usage per node. Shared layers count once, so it is less than the sum of the sizes.
 async fn disks(client: &Client, images: &[ImageSummary]) -> Result<String> {
     let holders: BTreeSet<&String> = images.iter().flat_map(|image| &image.holders).collect();
-    // A machine in no cluster has no nodes.
+    // A standalone node has no node list.
     let nodes: Vec<Node> = client.get("/nodes", &Query::new()).await.unwrap_or_default();
     let mut disks = Vec::new();
     for holder in holders {

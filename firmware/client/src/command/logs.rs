@@ -193,7 +193,7 @@ impl LogOptions {
     }
 }
 
-/// An instant in seconds, from an instant or from a duration back from now.
+/// Converts a timestamp or a relative time to Unix seconds.
 fn instant(text: &str) -> Result<String> {
     if let Ok(at) = text.parse::<jiff::Timestamp>() {
         return Ok(format!("{}.{:09}", at.as_second(), at.subsec_nanosecond()));
@@ -215,7 +215,7 @@ fn instant(text: &str) -> Result<String> {
 struct Printer<'a> {
     options: &'a LogOptions,
     names: Names,
-    /// The tasks' names, by their ids.
+    /// Task names by ID.
     tasks: BTreeMap<String, String>,
     client: &'a Client,
 }
@@ -236,13 +236,13 @@ impl Printer<'_> {
             _ => io::stderr().lock().write_all(&line),
         };
         match written {
-            // A reader that has gone away (`| head`) ends the log, without a word.
+            // A broken pipe (`| head`) ends the log silently.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
             other => Ok(other.map(|()| true)?),
         }
     }
 
-    /// `[time ]details line` with the details put in front in short.
+    /// Replaces the details in `[time ]details line` with a short task and node prefix.
     async fn labelled(&mut self, content: &[u8]) -> Vec<u8> {
         let mut parts =
             content.splitn(if self.options.selection.timestamps { 3 } else { 2 }, |b| *b == b' ');
@@ -292,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instants_are_seconds() -> Result<()> {
+    fn timestamps_convert_to_unix_seconds() -> Result<()> {
         assert_eq!(instant("2026-01-01T00:00:00.5Z")?, "1767225600.500000000");
         assert_eq!(instant("1767225600")?, "1767225600");
         assert!(instant("10m").is_ok());

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::api::{Client, Query, escape, is_not_found};
 
-/// Networks: what containers reach each other by.
+/// The subcommands of `bramble network`.
 #[derive(Debug, Subcommand)]
 pub enum Network {
     /// Create a cluster-wide network
@@ -66,7 +66,7 @@ pub enum Network {
     Trace(trace::Trace),
 }
 
-/// Create a network over all boards.
+/// Create a cluster-wide network.
 #[derive(Debug, Args)]
 pub struct Create {
     /// Network name
@@ -176,7 +176,7 @@ fn path(network: &str) -> String {
     format!("/networks/{}", escape(network))
 }
 
-/// Ids of networks by name: services are attached by id.
+/// Network IDs by name. Services refer to networks by ID.
 #[derive(Debug, Default)]
 pub(super) struct NetworkIds(BTreeMap<String, String>);
 
@@ -244,7 +244,7 @@ mod tests {
         Ok(serde_json::to_value(Line::try_parse_from(words)?.create.into_request())?)
     }
 
-    /// The flags that Docker's documentation shows, and the request that its client makes of them.
+    /// The flags in Docker's documentation produce the same request as in the Docker CLI.
     #[test]
     fn flags_become_dockers_request() -> Result<()> {
         let request = request(
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_is_known_by_name_id_and_beginning() {
+    fn a_network_resolves_by_name_id_or_id_prefix() {
         let ids = [("web", "1ab2"), ("db", "1cd4")].map(|(name, id)| (name.into(), id.into()));
         let ids = NetworkIds(ids.into());
         for (text, id) in

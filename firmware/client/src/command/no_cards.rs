@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 use clap::Args;
 
-/// A verb that says why it does nothing.
+/// A command that only reports that it requires Linux.
 #[derive(Debug, Args)]
 pub struct NoCards {
     /// Arguments (supported only on Linux)

@@ -119,7 +119,7 @@ pub enum Node {
     },
 }
 
-/// Whether a board takes tasks.
+/// Whether a node accepts tasks.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum Availability {
     /// Accepts tasks
@@ -130,7 +130,7 @@ pub enum Availability {
     Drain,
 }
 
-/// What a board is in the consensus.
+/// A node's role in the cluster.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum Role {
     /// Runs tasks and does not vote

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::api::{Client, Query};
 
-/// The boards' operating system.
+/// The subcommands of `bramble os`.
 #[derive(Debug, Subcommand)]
 pub enum Os {
     /// List each node's active, trial and staged OS versions
@@ -46,7 +46,7 @@ pub enum Os {
     },
 }
 
-/// Send an update to the boards, and let one after the other try it.
+/// Stage an update on the nodes, and trial-boot it on one node at a time.
 #[derive(Debug, Args)]
 pub struct Update {
     /// Path or HTTP(S) URL of the update file (*.bup; default: the offered update)
@@ -80,7 +80,7 @@ impl Os {
 /// A node and its OS status.
 struct Entry {
     node: Node,
-    /// `Err` while it does not answer.
+    /// `Err` if the node does not respond.
     system: Result<OsStatus>,
 }
 

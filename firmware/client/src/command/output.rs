@@ -1,4 +1,4 @@
-//! What is printed: tables in Docker's columns, JSON, and simple templates.
+//! Output formats: Docker-style tables, JSON and simple templates.
 
 use std::io::{self, Write};
 
@@ -9,9 +9,9 @@ use serde_json::{Map, Value};
 
 use crate::api::{Client, Query};
 
-/// Bytes that a column takes at least, as in Docker's tables.
+/// The minimum column width, as in Docker's tables.
 const COLUMN_MIN: usize = 10;
-/// Blanks between two columns.
+/// The number of spaces between columns.
 const GAP: usize = 3;
 
 /// How a list is printed.
@@ -80,7 +80,7 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// An empty list; `headings` are the columns' titles and the fields below them.
+    /// Creates an empty table. `headings` pairs each column's title with its field name.
     pub(super) fn new(headings: &'static [(&'static str, &'static str)]) -> Self {
         Self { headings, rows: Vec::new() }
     }
@@ -91,7 +91,7 @@ impl Table {
         self.rows.push(fields.map(|(name, value)| (name.to_owned(), value.into())).collect());
     }
 
-    /// Prints the list as asked for.
+    /// Prints the table in the requested format.
     pub(super) fn print(&self, format: &ListFormat) -> Result<()> {
         print(&self.render(format)?)
     }
@@ -176,7 +176,7 @@ fn field(row: &Map<String, Value>, name: &str) -> String {
     row.get(name).and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
-/// Prints objects as an array of JSON, or each through a template.
+/// Prints objects as a JSON array, or each through a template.
 pub(super) fn print_objects(objects: &[Value], format: &InspectFormat) -> Result<()> {
     match format.format.as_deref() {
         None => print(&(pretty(&Value::Array(objects.to_vec()))? + "\n")),
@@ -190,7 +190,7 @@ pub(super) fn print_objects(objects: &[Value], format: &InspectFormat) -> Result
     }
 }
 
-/// JSON with Docker's indentation of four blanks.
+/// Formats JSON with Docker's indentation of four spaces.
 pub(super) fn pretty(value: &Value) -> Result<String> {
     let mut bytes = Vec::new();
     let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_are_walked_into() -> Result<()> {
+    fn templates_access_nested_fields() -> Result<()> {
         let object = json!({"Spec": {"Name": "web", "Labels": {"a": 1}}});
         assert_eq!(fill("{{.Spec.Name}} {{json .Spec.Labels}}", &object)?, "web {\"a\":1}");
         assert!(fill("{{.Spec", &object).is_err());

@@ -30,7 +30,7 @@ pub(super) async fn fetch(client: &Client) -> Result<Option<ProblemList>> {
     }
 }
 
-/// What follows a command that only shows what there is to edit.
+/// The next step for a remedy whose command only shows the settings to edit.
 fn next_step(remedy: &Remedy) -> Option<&'static str> {
     match remedy.action.as_str() {
         "edit_files" => {

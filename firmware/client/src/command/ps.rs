@@ -15,10 +15,10 @@ use super::{
 };
 use crate::api::{Client, Query};
 
-/// Characters of an error that a table shows.
+/// The maximum length of an error in a table.
 const ERROR_WIDTH: usize = 60;
 
-/// How a list of tasks is narrowed and printed.
+/// The filter and format options of a task list.
 #[derive(Debug, Clone, Default, Args)]
 pub struct TaskFormat {
     /// Filter by id, name, node, service, desired-state (key=value)
@@ -31,7 +31,7 @@ pub struct TaskFormat {
     list: ListFormat,
 }
 
-/// List what runs in the cluster.
+/// List the tasks running in the cluster.
 #[derive(Debug, Args)]
 pub struct Ps {
     /// Include stopped tasks
@@ -65,7 +65,7 @@ pub(super) async fn tasks(client: &Client, filters: &[String]) -> Result<Vec<Tas
     client.get("/tasks", &Query::new().with_flag("waits", true).with_filters(filters)?).await
 }
 
-/// Names of services and nodes by their ids.
+/// Service and node names by ID.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     services: BTreeMap<String, String>,
@@ -73,7 +73,7 @@ pub(super) struct Names {
 }
 
 impl Names {
-    /// Asks for the names, unless ids are wanted.
+    /// Fetches the names, unless `--no-resolve` is set.
     pub(super) async fn fetch(client: &Client, is_unresolved: bool) -> Result<Self> {
         if is_unresolved {
             return Ok(Self::default());
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn long_errors_are_cut_unless_wanted_whole() {
+    fn long_errors_are_truncated_by_default() {
         let long = "e".repeat(100);
         assert_eq!(error(&long, true).len(), 102);
         assert_eq!(error(&long, false).chars().count(), ERROR_WIDTH + 2);

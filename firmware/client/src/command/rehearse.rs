@@ -12,8 +12,8 @@ use super::{
 };
 use crate::api::{Client, Query};
 
-/// Say what would happen if boards were lost: what would run elsewhere, what nowhere, and which data
-/// would be out of reach. Nothing is changed.
+/// Simulate the loss of nodes without changing anything: show which tasks would be rescheduled,
+/// which could not run, and which data would be unavailable.
 #[derive(Debug, Args)]
 pub struct Rehearse {
     /// Node whose loss to simulate (repeat for simultaneous failures)

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::api::{Client, Query, escape};
 
-/// Services: what the cluster runs.
+/// The subcommands of `bramble service`.
 #[derive(Debug, Subcommand)]
 pub enum Service {
     /// Create a service
@@ -131,7 +131,7 @@ async fn fetch(client: &Client, name: &str) -> Result<types::service::Service> {
     client.get(&path(name), &Query::new()).await
 }
 
-/// Sends a changed service back, made for the version it was read at.
+/// Submits a modified service, conditional on the version that was read.
 async fn submit(client: &Client, service: &types::service::Service, query: Query) -> Result<()> {
     let query = query.with("version", service.version.index.to_string());
     let path = format!("{}/update", path(&service.id));

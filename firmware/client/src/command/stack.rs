@@ -68,7 +68,7 @@ pub enum Stack {
     },
     /// Install newer images or Compose files, and restore the images and data if they fail
     Update(Box<update::Update>),
-    /// Commands around `update`.
+    /// The commands related to `update`.
     #[command(flatten)]
     Updates(updates::Updates),
     /// Print the merged and interpolated Compose configuration
@@ -126,7 +126,7 @@ pub enum Stack {
     },
 }
 
-/// Create a stack, or make it what its files say now.
+/// Deploy a new stack or update an existing one.
 #[derive(Debug, Args)]
 pub struct Deploy {
     /// Stack name (default: `name` in the Compose file, or the directory name)

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_board_is_described_with_its_cluster() {
+    fn a_node_is_described_with_its_cluster() {
         let info = json!({
             "Name": "pi-1", "OperatingSystem": "Bramble 0.1.0", "NCPU": 4,
             "MemTotal": 4_u64 << 30,

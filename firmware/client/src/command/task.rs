@@ -10,7 +10,7 @@ use super::{
 };
 use crate::api::{Client, Query, escape};
 
-/// Tasks: the runs of services on boards.
+/// The subcommands of `bramble task`.
 #[derive(Debug, Subcommand)]
 pub enum Task {
     /// List all tasks, including stopped ones

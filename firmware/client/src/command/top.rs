@@ -34,7 +34,7 @@ const SILENCE: Duration = Duration::from_secs(10);
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
 /// Idle redraw interval, which keeps ages current.
 const TICK: Duration = Duration::from_secs(1);
-/// Changes that wait until they are drawn.
+/// The capacity of the queue of changes to draw.
 const CHANGES_MAX: usize = 64;
 
 /// An event from the connection.
@@ -42,7 +42,7 @@ enum News {
     /// A full snapshot after connecting.
     Everything(Change),
     Change(Change),
-    /// It does not answer.
+    /// The node does not respond.
     Lost(anyhow::Error),
 }
 

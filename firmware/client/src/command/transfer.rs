@@ -21,14 +21,14 @@ use tokio_util::io::ReaderStream;
 
 use crate::api::{Body, lines::Lines};
 
-/// Bytes that are read at a time.
+/// The size of one read.
 pub(super) const PIECE_BYTES: usize = 64 * 1_024;
-/// Bytes of a line of progress, at most.
+/// The size limit of a progress line.
 const LINE_BYTES_MAX: usize = 64 << 10;
-/// Between two drawings of the progress.
+/// The progress bar's redraw interval.
 const REDRAW: Duration = Duration::from_millis(100);
 
-/// What an archive is read from.
+/// The source of an archive.
 pub(super) type Reader = Box<dyn AsyncRead + Send + Sync + Unpin>;
 
 /// Styles and starts a progress bar, or hides it if `is_quiet` or standard error is not a terminal.
@@ -53,7 +53,7 @@ pub(super) fn progress(length: Option<u64>, is_quiet: bool) -> ProgressBar {
     start_bar(length, template, is_quiet)
 }
 
-/// An archive from a file, or from the standard input for `-`, and its length if that is known.
+/// Opens a file, or standard input for `-`. Also returns its length if known.
 pub(super) async fn open(file: &Path) -> Result<(Reader, Option<u64>)> {
     if file == Path::new("-") {
         if io::stdin().is_terminal() {
@@ -123,7 +123,7 @@ pub(super) async fn follow<L: DeserializeOwned, T>(
     Ok(None)
 }
 
-/// Refuses to write bytes to a screen.
+/// Refuses to write binary data to a terminal.
 pub(super) fn check_output(file: &Path) -> Result<()> {
     if file == Path::new("-") && io::stdout().is_terminal() {
         bail!("standard output is a terminal: specify a file, or redirect the output");

@@ -1,4 +1,4 @@
-//! Values as people write them on a command line, in Docker's notations.
+//! Parsers for command-line values in Docker's syntax.
 
 pub(super) mod document;
 pub(super) mod mount;
@@ -14,7 +14,7 @@ use bramble_api_types::{
 };
 use bramble_units::{DurationSyntax, parse_decimal, parse_duration};
 
-/// Nanoseconds of a duration as Go writes it: `1m30s`, `1.5h`, `0`.
+/// Parses a Go duration, such as `1m30s`, `1.5h` or `0`, into nanoseconds.
 pub(super) fn duration(text: &str) -> Result<i64, String> {
     let duration = parse_duration(text, DurationSyntax::Go);
     duration.and_then(|duration| duration.as_nanos().try_into().ok()).ok_or_else(|| {
@@ -22,7 +22,7 @@ pub(super) fn duration(text: &str) -> Result<i64, String> {
     })
 }
 
-/// Bytes of a size as Docker writes it: `64m`, `1.5g`, `512k`; powers of 1024.
+/// Parses a size, such as `64m`, `1.5g` or `512k`, into bytes. Units are powers of 1024.
 pub(super) fn bytes(text: &str) -> Result<i64, String> {
     let bytes = bramble_units::parse_size(text).and_then(|bytes| bytes.try_into().ok());
     bytes.ok_or_else(|| {
@@ -30,14 +30,14 @@ pub(super) fn bytes(text: &str) -> Result<i64, String> {
     })
 }
 
-/// Billionths of a core: `0.5`.
+/// Parses a number of cores, such as `0.5`, into nano-CPUs.
 pub(super) fn cpus(text: &str) -> Result<i64, String> {
     parse_decimal(text, 1_000_000_000)
         .and_then(|billionths| billionths.try_into().ok())
         .ok_or_else(|| format!("invalid CPU count `{text}`: expected a number such as 0.5"))
 }
 
-/// `name=value` or `name`, into a map.
+/// Parses `name=value` and `name` arguments into a map.
 pub(super) fn labels(texts: &[String]) -> BTreeMap<String, String> {
     let split = |text: &String| {
         let (name, value) = text.split_once('=').unwrap_or((text, ""));
@@ -46,7 +46,8 @@ pub(super) fn labels(texts: &[String]) -> BTreeMap<String, String> {
     texts.iter().map(split).collect()
 }
 
-/// `NAME=value` as it is; `NAME` takes the value from this process's environment, if there is one.
+/// Keeps `NAME=value` unchanged. A bare `NAME` takes its value from this process's environment, if
+/// it is set there.
 pub(super) fn environment(texts: &[String]) -> Vec<String> {
     texts
         .iter()
@@ -59,7 +60,7 @@ pub(super) fn environment(texts: &[String]) -> Vec<String> {
         .collect()
 }
 
-/// The lines of an environment file; blank ones and comments do not count.
+/// Reads an environment file, skipping blank lines and comments.
 pub(super) fn environment_file(path: &Path) -> Result<Vec<String>> {
     let text = super::text_file::read(path)
         .with_context(|| format!("cannot read the environment file {}", path.display()))?;
@@ -74,7 +75,7 @@ pub(super) fn environment_file(path: &Path) -> Result<Vec<String>> {
     Ok(environment(&lines))
 }
 
-/// `name:address` or `name=address`, as `/etc/hosts` has it: `address name`.
+/// Converts `name:address` or `name=address` to the `/etc/hosts` format, `address name`.
 pub(super) fn host(text: &str) -> Result<String> {
     let (name, address) = text
         .split_once('=')
@@ -87,7 +88,7 @@ pub(super) fn host(text: &str) -> Result<String> {
     Ok(format!("{address} {name}"))
 }
 
-/// `nofile=1024:2048`, or one number for both.
+/// Parses `nofile=1024:2048`. A single number sets both the soft and the hard limit.
 pub(super) fn ulimit(text: &str) -> Result<Ulimit> {
     let wrong = || anyhow!("invalid ulimit `{text}`: expected name=soft[:hard]");
     let (name, limits) = text.split_once('=').ok_or_else(wrong)?;
@@ -96,7 +97,7 @@ pub(super) fn ulimit(text: &str) -> Result<Ulimit> {
     Ok(Ulimit { name: name.to_owned(), soft: number(soft)?, hard: number(hard)? })
 }
 
-/// `spread=node.labels.room`.
+/// Parses a placement preference, such as `spread=node.labels.room`.
 pub(super) fn preference(text: &str) -> Result<Preference> {
     let Some(descriptor) = text.strip_prefix("spread=") else {
         bail!("invalid placement preference `{text}`: expected spread=node.labels.<name>");
@@ -104,7 +105,7 @@ pub(super) fn preference(text: &str) -> Result<Preference> {
     Ok(Preference { spread: Spread { spread_descriptor: descriptor.to_owned() } })
 }
 
-/// `name` or `name=net,alias=web`.
+/// Parses a network attachment: `name` or `name=net,alias=web`.
 pub(super) fn network(text: &str) -> Result<NetworkAttachment> {
     let mut attachment = NetworkAttachment::default();
     if !text.contains('=') {
@@ -121,7 +122,7 @@ pub(super) fn network(text: &str) -> Result<NetworkAttachment> {
     Ok(attachment)
 }
 
-/// Words as a shell splits them: blanks separate, quotes hold together.
+/// Splits a command line into words, following shell quoting rules.
 pub(super) fn words(text: &str) -> Result<Vec<String>> {
     bramble_units::split_command(text).with_context(|| format!("unterminated quote in `{text}`"))
 }
@@ -171,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn small_notations_are_read() -> Result<()> {
+    fn short_option_values_are_parsed() -> Result<()> {
         assert_eq!(host("db:10.0.0.2")?, "10.0.0.2 db");
         assert_eq!(host("db:::1")?, "::1 db");
         assert!(host("db").is_err());

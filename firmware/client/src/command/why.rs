@@ -13,7 +13,7 @@ use super::{
 };
 use crate::api::{Client, Query};
 
-/// Say why a service, a task or a board is as it is: why it runs there, waits or has failed.
+/// Explain the state of a service, task or node: its placement, or why it is pending or has failed.
 #[derive(Debug, Args)]
 pub struct Why {
     /// Stack, service, task, node, volume or route, such as shop, web.2, pi-1, self or shop.local. Omit it to list all problems
@@ -34,7 +34,7 @@ impl Why {
     }
 }
 
-/// The answer, what it follows from, and what the leader decided.
+/// Formats the explanation, its supporting facts and the leader's decisions.
 fn describe(why: &Told, now: Timestamp) -> String {
     let mut text = format!("{}\n", why.answer);
     let problems = problems::describe(&why.problems, now);
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answer_comes_first_and_what_it_follows_from_below() {
+    fn the_explanation_precedes_its_supporting_facts() {
         let fact = |about: &str, text: &str| Fact { about: about.into(), text: text.into() };
         let at = "2026-01-01T00:00:00Z".to_owned();
         let mut why = Told {

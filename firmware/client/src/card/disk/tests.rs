@@ -2,13 +2,13 @@ use std::os::unix::fs::symlink;
 
 use super::*;
 
-/// A machine with a system disk `sda` (root on LVM upon LUKS), a stick `sdb`, and a card reader.
+/// A host with a system disk `sda` (root on LVM on LUKS), a USB drive `sdb` and a card reader.
 fn machine() -> (tempfile::TempDir, Disks) {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let sys = folder.path();
     let put = |path: &str, text: &str| {
         let path = sys.join(path);
-        fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+        fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
         fs::write(path, text).expect("it is written");
     };
     put("devices/pci0/sda/dev", "8:0\n");
@@ -31,7 +31,7 @@ fn machine() -> (tempfile::TempDir, Disks) {
     put("devices/pci0/mmcblk0/size", "1000\n");
     put("devices/pci0/mmcblk0/ro", "1\n");
     put("devices/pci0/mmcblk0/device/type", "SD\n");
-    fs::create_dir_all(sys.join("block")).expect("a folder");
+    fs::create_dir_all(sys.join("block")).expect("a directory");
     for (name, at) in [
         ("sda", "pci0/sda"),
         ("sdb", "pci0/usb1/sdb"),
@@ -81,12 +81,12 @@ fn candidates_are_removable_and_not_empty() {
 
 #[test]
 fn a_non_block_device_is_rejected() {
-    let disks = Disks::look().expect("this machine");
+    let disks = Disks::look().expect("the local disks");
     let file = tempfile::NamedTempFile::new().expect("a file");
     let error = disks.writable(file.path()).expect_err("it is a file").to_string();
     assert!(error.contains("is not a block device"), "{error}");
-    let error = disks.writable(Path::new("/dev/null")).expect_err("it is no disk").to_string();
+    let error = disks.writable(Path::new("/dev/null")).expect_err("it is not a disk").to_string();
     assert!(error.contains("is not a block device"), "{error}");
-    let error = disks.writable(Path::new("/dev/nothing")).expect_err("it is not there");
+    let error = disks.writable(Path::new("/dev/nothing")).expect_err("it does not exist");
     assert_eq!(error.to_string(), "cannot access /dev/nothing");
 }

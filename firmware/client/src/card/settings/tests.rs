@@ -4,7 +4,7 @@ use proptest::prelude::{prop_assert, prop_assert_eq, proptest};
 use super::*;
 
 fn settings(text: &str) -> Settings {
-    Settings::parse(text.as_bytes()).expect("it is sound")
+    Settings::parse(text.as_bytes()).expect("it is valid")
 }
 
 #[test]
@@ -20,7 +20,7 @@ fn a_commented_example_is_replaced() {
 }
 
 #[test]
-fn everything_else_stays_as_it_was() {
+fn an_edit_preserves_all_other_text() {
     let mut settings = settings(
         "# mine\r\n[mqtt] # the broker\r\nurl = 'mqtt://h' # here\r\npassword = \"a\"\r\n\r\n[odd]\r\nx = 1\r\n\n\n",
     );
@@ -88,7 +88,7 @@ proptest! {
         let mut settings = settings(TEMPLATE);
         settings.set("wifi", "ssid", text.clone().into()).expect("it is set");
         settings.set("wifi", "password", text_after.clone().into()).expect("it is set");
-        let read: Table = settings.text().parse().expect("it is sound");
+        let read: Table = settings.text().parse().expect("it is valid");
         prop_assert_eq!(read["wifi"]["ssid"].as_str(), Some(text.as_str()));
         prop_assert_eq!(read["wifi"]["password"].as_str(), Some(text_after.as_str()));
         settings.unset("wifi", "ssid").expect("it is unset");

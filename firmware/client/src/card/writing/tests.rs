@@ -5,7 +5,7 @@ use std::process::Command;
 use super::*;
 use crate::card::disk::Disks;
 
-/// A disk in a file.
+/// A loop device backed by a file.
 struct Loop {
     path: PathBuf,
     _file: tempfile::NamedTempFile,
@@ -14,7 +14,7 @@ struct Loop {
 impl Loop {
     fn new(size: u64, options: &[&str]) -> Self {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        file.as_file().set_len(size).expect("it has room");
+        file.as_file().set_len(size).expect("there is space");
         let command = ["--find", "--show"].iter().chain(options);
         let path = run(Command::new("losetup").args(command).arg(file.path()));
         Self { path: path.trim().into(), _file: file }
@@ -34,7 +34,7 @@ fn run(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// A card image of so many bytes, as far as `flash` looks.
+/// A file of `length` bytes that `flash` accepts as a disk image.
 fn image(length: usize) -> tempfile::NamedTempFile {
     let mut bytes: Vec<u8> = (0..=250).cycle().take(length).collect();
     bytes[440..512].fill(0);
@@ -65,7 +65,7 @@ fn an_image_is_written_and_read_back() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_small_a_mounted_a_swapping_and_a_protected_disk_are_refused() {
+fn small_mounted_swap_and_read_only_disks_are_refused() {
     let small = Loop::new(1 << 20, &[]);
     let image = image(2 << 20);
     let look = |path: &Path| Disks::look().and_then(|disks| disks.writable(path));
@@ -80,9 +80,9 @@ fn a_small_a_mounted_a_swapping_and_a_protected_disk_are_refused() {
 
     let mounted = Loop::new(40 << 20, &[]);
     run(Command::new("mkfs.fat").args(["-F", "32"]).arg(&mounted.path));
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let facts = look(&mounted.path).expect("it is free");
-    // Not every machine that runs tests can mount FAT; ext4 it can.
+    // Use ext4, because not every test host can mount FAT.
     run(Command::new("mkfs.ext4").arg("-q").arg("-F").arg(&mounted.path));
     run(Command::new("mount").arg(&mounted.path).arg(folder.path()));
     let refused = look(&mounted.path);

@@ -1,4 +1,4 @@
-//! What `bramble card` changes, by its arguments.
+//! The options of `bramble card` that change settings.
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -77,17 +77,17 @@ pub(super) struct Changes {
     unset: Vec<String>,
 }
 
-/// What was changed.
+/// The applied changes.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Outcome {
-    /// Each change in a line, without secrets.
+    /// One line for each change, without secrets.
     pub(super) changed: Vec<String>,
     /// The cluster key, if one was generated.
     pub(super) drawn_key: Option<String>,
 }
 
 impl Changes {
-    /// Makes the changes.
+    /// Applies the changes to `settings`.
     pub(super) fn apply(self, settings: &mut Settings) -> Result<Outcome> {
         let mut editor = Editor { settings, outcome: Outcome::default() };
         for name in &self.unset {
@@ -181,7 +181,7 @@ impl Changes {
     }
 }
 
-/// Changes settings and remembers what was done.
+/// Edits settings and records each change.
 struct Editor<'a> {
     settings: &'a mut Settings,
     outcome: Outcome,

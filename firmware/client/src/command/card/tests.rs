@@ -167,7 +167,7 @@ fn a_copy_is_changed_and_the_image_is_not() -> Result<()> {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-fn a_compressed_image_needs_a_place_for_the_changed_one() -> Result<()> {
+fn a_compressed_image_requires_an_output_path() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let image = image(folder.path())?;
     let compressed = folder.path().join("card.img.zst");
@@ -184,7 +184,7 @@ fn a_compressed_image_needs_a_place_for_the_changed_one() -> Result<()> {
 }
 
 #[test]
-fn settings_in_a_file_of_their_own_are_changed_too() -> Result<()> {
+fn a_standalone_settings_file_is_edited() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("BRAMBLE.TOML");
     fs::write(&file, "garbage\n")?;

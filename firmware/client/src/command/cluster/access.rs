@@ -27,7 +27,7 @@ const PATH: &str = "/bramble/accesses";
 /// The subdirectory for registry credentials.
 const REGISTRY: &str = "registry";
 
-/// Computers that are no boards and may use the cluster.
+/// The subcommands of `bramble cluster credential`.
 #[derive(Debug, Subcommand)]
 pub enum Access {
     /// Issue a client credential and write it to a directory for `docker` and `bramble`
@@ -230,12 +230,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_folder_is_private_and_nothing_in_it_is_overwritten() -> Result<()> {
+    fn the_directory_is_private_and_nothing_in_it_is_overwritten() -> Result<()> {
         use std::os::unix::fs::PermissionsExt;
         let parent = tempfile::tempdir()?;
         let folder = parent.path().join("laptop");
         assert!(prepare(&folder)?);
-        assert!(!prepare(&folder)?, "an empty one is taken as it is");
+        assert!(!prepare(&folder)?, "an empty directory is reused");
         let part = |text: &str| text.to_owned();
         let (ca, certificate, key, token) = (part("a"), part("c"), part("k"), part("t"));
         let bundle = Bundle { ca, certificate, key, token };

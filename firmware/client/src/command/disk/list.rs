@@ -1,4 +1,4 @@
-//! `bramble disk ls`: one table for what is adopted and what is merely connected.
+//! `bramble disk ls`: one table of adopted disks, shares and other connected disks.
 
 use anyhow::Result;
 use bramble_api_types::disk::{Device, DiskList, DiskStatus, NodeDisks};

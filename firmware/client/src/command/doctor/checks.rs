@@ -17,10 +17,10 @@ const NODE_CHECKS: &[fn(&NodeReport) -> Vec<Finding>] =
     &[membership, health_warnings, daemon_restarts, kernel_errors, hardware, last_update];
 
 const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(60);
-/// What the supervisor logs when the daemon crashes.
+/// The message that the supervisor logs when the daemon crashes.
 const RESTART_MESSAGE: &str = "the daemon exited; restarting it";
 
-/// Something that is wrong, and what to do about it.
+/// A problem and its remedy.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) problem: String,
@@ -30,7 +30,7 @@ pub(super) struct Finding {
 #[derive(Debug)]
 pub(super) struct Findings {
     pub(super) cluster: Vec<Finding>,
-    /// In the order of the survey's nodes.
+    /// Each node's findings, in the order of the survey's nodes.
     pub(super) nodes: Vec<Vec<Finding>>,
 }
 
@@ -49,7 +49,7 @@ fn finding(problem: impl Into<String>, next_step: impl Into<String>) -> Finding 
     Finding { problem: problem.into(), next_step: next_step.into() }
 }
 
-/// A worker keeps naming the leader that it last knew, so only the leader's own word counts.
+/// A worker keeps reporting the last leader that it knew, so only the leader's own report counts.
 fn leader(survey: &Survey) -> Vec<Finding> {
     let leads = |report: &NodeReport| report.membership.leader.as_ref() == Some(&report.id);
     let is_outdated = |node: &SurveyedNode| matches!(node.report, Err(Failure::Outdated));

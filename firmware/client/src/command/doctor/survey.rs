@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// Requests in flight. Each holds a node's logs in memory.
 const CONCURRENCY: usize = 16;
 
-/// Everything that the checks and the bundle are made from.
+/// The input of the checks and the bundle.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     /// The nodes, by hostname.
@@ -30,7 +30,7 @@ pub(super) struct SurveyedNode {
     pub(super) id: String,
     pub(super) hostname: String,
     pub(super) report: Result<NodeReport, Failure>,
-    /// The least by which its clock differs from this computer's.
+    /// A lower bound for the offset between the node's clock and this computer's.
     pub(super) clock_offset: Duration,
 }
 

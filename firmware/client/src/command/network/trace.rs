@@ -12,7 +12,7 @@ use super::super::{
 };
 use crate::api::{Client, Query};
 
-/// Follow a request to a service, and say where it stops.
+/// Trace a request to a service and report where it fails.
 #[derive(Debug, Args)]
 pub struct Trace {
     /// Service or published port, such as web, 8080 or 53/udp
@@ -26,7 +26,7 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// Ends with an error if requests do not get through.
+    /// Fails if requests do not reach the service.
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let mut query = Query::new().with("to", &self.target);
         if self.from != "self" {
@@ -41,7 +41,7 @@ impl Trace {
     }
 }
 
-/// What was found, a line each. A verdict that is an error is printed as one.
+/// Formats one line per finding. A failed verdict is printed separately, as an error.
 fn describe(trace: &Traced) -> String {
     let mut text = format!("From node {}:\n", trace.board);
     for step in &trace.steps {
@@ -83,6 +83,6 @@ mod tests {
         let lines = "From node pi-1:\n  ok    task     web (0.4 ms)\n  STOP  port     web\n";
         assert_eq!(describe(&trace), format!("{lines}It works.\n"));
         trace.is_working = false;
-        assert_eq!(describe(&trace), lines, "the error says it");
+        assert_eq!(describe(&trace), lines, "the error has the verdict");
     }
 }

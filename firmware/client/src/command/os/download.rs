@@ -1,4 +1,4 @@
-//! Fetching an update from the web, into a file that goes away afterwards.
+//! Downloads an OS update to a temporary file.
 
 use std::{
     fs::{File, OpenOptions},
@@ -11,7 +11,7 @@ use bramble_http::{Client, Connector, Redirects};
 use http_body_util::BodyExt;
 use hyper::{Response, body::Incoming};
 
-/// Bytes of an update, at most.
+/// The size limit of an update.
 const BYTES_MAX: u64 = 256 << 20;
 
 /// A file that is removed when it is dropped.
@@ -31,7 +31,6 @@ impl Drop for Downloaded {
     }
 }
 
-/// Whether a source is to be fetched.
 pub(super) fn is_url(source: &str) -> bool {
     source.starts_with("http://") || source.starts_with("https://")
 }

@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-/// An update file of this machine.
+/// A local update file.
 #[derive(Debug)]
 pub(super) struct UpdateFile {
     path: PathBuf,
@@ -127,7 +127,7 @@ mod tests {
         };
         assert!(update.is_held(&holding(Some(7)), "0.1.0"));
         assert!(!update.is_held(&holding(Some(6)), "0.1.0"));
-        assert!(!update.is_held(&holding(None), "0.1.0"), "an older system does not say");
+        assert!(!update.is_held(&holding(None), "0.1.0"), "an older OS reports no counter");
         assert!(!update.is_held(&OsStatus::default(), "0.1.0"));
         Ok(())
     }

@@ -29,14 +29,14 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The number of services in one request, which bounds the length of its URL.
 const BATCH_SIZE: usize = 100;
 
-/// How far a service is.
+/// A service's progress towards convergence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Progress {
     /// All tasks run, after a failed pull rolled back the last update.
     RolledBack { wanted: u64, reason: String },
     /// Still converging, with any task error and whether it is likely to persist.
     Going { running: u64, wanted: u64, trouble: Option<String>, is_failing: bool, is_pulling: bool },
-    /// Every task runs and is of the newest specification.
+    /// Every task is running with the current specification.
     There { wanted: u64 },
     /// Needs manual intervention.
     Stuck { reason: String },
@@ -90,7 +90,7 @@ pub(in crate::command) async fn wait_for_all(
     let bars = MultiProgress::with_draw_target(target);
     let mut ways: Vec<Way> = ids.iter().map(|id| Way::new(id, &bars)).collect();
     let say = |line: String| {
-        // A terminal that is gone is no reason to stop.
+        // Keep waiting even if the terminal has been closed.
         if is_shown {
             let _ = bars.println(line);
         } else if !is_quiet {
@@ -125,7 +125,7 @@ struct Way {
     name: String,
     bar: ProgressBar,
     is_there: bool,
-    /// Since when all tasks run.
+    /// When all tasks were first seen running.
     steady_since: Option<Instant>,
     /// When the service started failing continuously.
     failing_since: Option<Instant>,
@@ -200,7 +200,7 @@ impl Way {
             }
         }
         self.bar.tick();
-        // A terminal shows it beside the bar.
+        // On a terminal, the progress bar already shows the message.
         said.filter(|_| self.bar.is_hidden())
     }
 

@@ -79,7 +79,7 @@ enum Mode {
     GlobalJob,
 }
 
-/// What can be said several times.
+/// The repeatable options.
 #[derive(Debug, Default, Args)]
 struct Lists {
     /// Set a container label
@@ -234,7 +234,7 @@ mod tests {
         Line::try_parse_from(words)?.create.into_spec()
     }
 
-    /// The flags that Docker's documentation shows, and the request that its client makes of them.
+    /// The flags in Docker's documentation produce the same request as in the Docker CLI.
     #[test]
     fn flags_become_dockers_request() -> Result<()> {
         let spec = spec(&[
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_are_refused() {
+    fn conflicting_options_are_refused() {
         assert!(spec(&["--mode", "global", "--replicas", "2", "whoami"]).is_err());
         assert!(spec(&["--no-healthcheck", "--health-cmd", "true", "whoami"]).is_err());
         assert!(spec(&["--log-opt", "a=b", "whoami"]).is_err());

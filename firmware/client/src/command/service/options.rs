@@ -12,7 +12,7 @@ use clap::{Args, ValueEnum};
 
 use crate::command::values::{bytes, cpus, duration, labels, words};
 
-/// What is said once of a service.
+/// The single-valued options of a service.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct Options {
     #[command(flatten, next_help_heading = "Container")]
@@ -229,7 +229,7 @@ enum Endpoint {
     Dnsrr,
 }
 
-/// The word of a choice, as it is typed and as the API has it.
+/// The name of an enum value, which is the same on the command line and in the API.
 fn word(choice: impl ValueEnum) -> String {
     choice.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
@@ -241,7 +241,7 @@ fn set<T>(field: &mut T, value: Option<T>) {
     }
 }
 
-/// The same for a field that may be absent.
+/// Overwrites an optional field if the option was given.
 fn set_some<T>(field: &mut Option<T>, value: Option<T>) {
     if value.is_some() {
         *field = value;

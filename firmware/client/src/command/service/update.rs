@@ -55,7 +55,7 @@ pub struct Update {
     wait: WaitOptions,
 }
 
-/// What is added; what has the same key is replaced.
+/// The options that add entries. An entry replaces any with the same key.
 #[derive(Debug, Clone, Default, Args)]
 struct Added {
     /// Add or change a service label
@@ -117,7 +117,7 @@ struct Added {
     capabilities_dropped: Vec<String>,
 }
 
-/// What is removed, by its key.
+/// The options that remove entries by key.
 #[derive(Debug, Clone, Default, Args)]
 struct Removed {
     /// Remove a service label
@@ -257,7 +257,7 @@ fn remove_placement(
     Ok(())
 }
 
-/// `--publish-rm` gives the port in the container, and may give the other one as well.
+/// `--publish-rm` matches on the target port, and on the published port if one is given.
 fn is_same_port(gone: &Port, port: &Port) -> bool {
     gone.target_port == port.target_port
         && gone.protocol == port.protocol
@@ -323,7 +323,7 @@ fn replace<T>(list: &mut Vec<T>, items: Vec<T>, key: fn(&T) -> &str) {
     }
 }
 
-/// Appends what is not there yet.
+/// Appends the items that are not in the list yet.
 fn add_new<T: PartialEq>(list: &mut Vec<T>, items: Vec<T>) {
     for item in items {
         if !list.contains(&item) {
@@ -351,7 +351,7 @@ mod tests {
         Ok(spec)
     }
 
-    /// What is added, and how it is removed again.
+    /// Each option that adds an entry, with the option that removes it.
     const PAIRS: [(&str, &str, &str, &str); 15] = [
         ("--label-add", "a=1", "--label-rm", "a"),
         ("--container-label-add", "b=2", "--container-label-rm", "b"),
@@ -376,21 +376,21 @@ mod tests {
     ];
 
     #[test]
-    fn what_is_added_can_be_removed_again() -> Result<()> {
+    fn added_entries_can_be_removed() -> Result<()> {
         let mut spec = ServiceSpec { name: "web".to_owned(), ..ServiceSpec::default() };
         spec.task_template.container_spec.image = "whoami".to_owned();
         let before = updated(&spec, &[])?;
         for (add, what, remove, key) in PAIRS {
             let with = updated(&before, &[add, what])?;
             assert_ne!(with, before, "{add} changes something");
-            assert_eq!(updated(&with, &[add, what])?, with, "{add} twice is once");
-            assert_eq!(updated(&with, &[remove, key])?, before, "{remove} takes it back");
+            assert_eq!(updated(&with, &[add, what])?, with, "{add} is idempotent");
+            assert_eq!(updated(&with, &[remove, key])?, before, "{remove} reverts it");
         }
         Ok(())
     }
 
     #[test]
-    fn what_has_the_same_key_is_replaced() -> Result<()> {
+    fn an_entry_with_the_same_key_is_replaced() -> Result<()> {
         let mut spec = ServiceSpec::default();
         spec.task_template.container_spec.env = vec!["A=1".to_owned(), "AB=2".to_owned()];
         let spec = updated(&spec, &["--env-add", "A=3", "--cap-drop", "ALL"])?;

@@ -10,7 +10,7 @@ use crate::command::{
     printable::printable,
 };
 
-/// Letters of a value that a table shows.
+/// The maximum length of a value in a table.
 const VALUE_WIDTH: usize = 40;
 
 /// How a plan is printed.
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_cuts_long_values_unless_they_are_wanted_whole() {
+    fn a_table_truncates_long_values_by_default() {
         let long = "x".repeat(100);
         let difference = Difference { field: "command".into(), old: "a".into(), new: long.clone() };
         let change = Change {

@@ -159,7 +159,7 @@ fn path(stack: &str, action: &str) -> String {
     format!("/bramble/stacks/{}/{action}", escape(stack))
 }
 
-/// Prints each change of a volume's state until the application is as wanted.
+/// Prints each change of a volume's state until the application reaches the desired state.
 async fn wait(
     client: &Client,
     stack: &str,

@@ -74,7 +74,7 @@ impl Sources {
         !self.files.is_empty()
     }
 
-    /// Uses these Compose files and files of variables, unless the user has named others.
+    /// Uses these Compose files and environment files, unless the user has specified others.
     #[cfg(target_os = "linux")]
     pub(super) fn with_defaults(&self, files: Vec<PathBuf>, env_files: Vec<PathBuf>) -> Self {
         let or = |own: &[PathBuf], default| if own.is_empty() { default } else { own.to_vec() };
@@ -147,7 +147,7 @@ impl Disk {
         self.seen.borrow().iter().any(|(path, before)| mark(path) != *before)
     }
 
-    /// Forgets what has changed until now.
+    /// Records the current state of the watched files as the new baseline.
     pub(super) fn look_again(&self) {
         self.seen.borrow_mut().iter_mut().for_each(|(path, before)| *before = mark(path));
     }
@@ -216,12 +216,12 @@ mod tests {
         }
         assert!(sources.stack(Some("shop"), None, &disk).is_err());
         file("compose.yaml", "services: {web: {image: a}}")?;
-        assert!(disk.has_changed(), "what is broken is watched, too");
+        assert!(disk.has_changed(), "invalid files are watched too");
         Ok(())
     }
 
     #[test]
-    fn a_folder_without_a_compose_file_is_named() {
+    fn a_directory_without_a_compose_file_is_reported() {
         let sources =
             Sources { files: vec!["/proc".into()], profiles: Vec::new(), env_files: Vec::new() };
         let error = sources.load(&Disk::default()).expect_err("there is none").to_string();

@@ -24,7 +24,7 @@ use crate::{
     },
 };
 
-/// Commands around `stack update`.
+/// The commands related to `stack update`.
 #[derive(Debug, Subcommand)]
 pub enum Updates {
     /// List the newer images and tags of all stacks, or of one

@@ -98,7 +98,7 @@ impl Deployment {
         };
         let result = tokio::select! {
             result = operation::follow_unless_quiet(client, id, self.is_quiet) => result,
-            () = showing, if !self.is_quiet => unreachable!("the loop has no end"),
+            () = showing, if !self.is_quiet => unreachable!("the loop never exits"),
         };
         if result.is_err() {
             let _ = self.show_failures(client, id, &mut shown).await;

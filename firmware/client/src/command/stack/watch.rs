@@ -1,4 +1,4 @@
-//! `bramble stack deploy --watch`: the stack follows its files.
+//! `bramble stack deploy --watch`: redeploys a stack when its files change.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const QUIET_LOOKS: u32 = 3;
 /// Delay before retrying a failed deployment whose files are unchanged.
 const TRY_AGAIN: Duration = Duration::from_secs(10);
 
-/// How long a deployment may go on after Ctrl-C, so that it is not left half-way.
+/// How long a deployment may continue after Ctrl-C, so that it is not left incomplete.
 const LAST_STEPS: Duration = Duration::from_secs(5);
 
 /// Redeploys on file changes until Ctrl-C. Invalid files leave the last deployment in place.

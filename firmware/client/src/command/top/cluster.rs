@@ -17,7 +17,7 @@ pub(super) struct Cluster {
     pub(super) has_quorum: bool,
     /// The problems, unless the leader is too old to report them.
     pub(super) problems: Option<Vec<Problem>>,
-    /// The same, grouped by cause. An older leader reports none.
+    /// The problems grouped by cause. An older leader reports none.
     pub(super) conditions: Vec<bramble_api_types::problem::Problem>,
     /// The nodes. All maps are keyed by ID.
     pub(super) boards: BTreeMap<String, Node>,
@@ -25,7 +25,7 @@ pub(super) struct Cluster {
     pub(super) readings: BTreeMap<String, Readings>,
     /// The services.
     pub(super) services: BTreeMap<String, Service>,
-    /// The tasks, ended ones as well.
+    /// The tasks, including stopped ones.
     pub(super) tasks: BTreeMap<String, Task>,
 }
 
@@ -110,12 +110,12 @@ impl Cluster {
     }
 }
 
-/// How many tasks of a service do not run and should.
+/// The number of a service's desired tasks that are not running.
 pub(super) fn lacks(service: &Service) -> usize {
     if service.mode.ends_with("job") { 0 } else { service.desired.saturating_sub(service.running) }
 }
 
-/// A kind and an id.
+/// Splits a key into object kind and ID.
 fn split(key: &str) -> (&str, &str) {
     key.split_once(' ').unwrap_or((key, ""))
 }

@@ -12,13 +12,13 @@ use super::{
 };
 
 const KEYS: &str = " Tab next list  \u{2191}\u{2193} move  s sort  q quit";
-/// Lines below which one list has the screen for itself.
+/// The minimum terminal height for all lists. Below it, only the focused list is shown.
 const LINES_FOR_ALL: u16 = 10;
 
-/// What is drawn.
+/// The contents of the screen.
 #[derive(Debug)]
 pub(super) struct Picture<'a> {
-    /// The cluster in a few words, and whether all is well.
+    /// A short cluster summary, and whether the cluster is healthy.
     pub(super) summary: (&'a str, bool),
     pub(super) lists: &'a [List; 3],
     pub(super) view: &'a View,
@@ -39,7 +39,7 @@ impl Picture<'_> {
         let has_keys = area.height >= LINES_FOR_ALL;
         let wanted = self.lists.each_ref().map(|list| list.rows.len() + 1);
         let heights = match has_keys {
-            // A line for the summary and one for the keys, each with an empty one beside the lists.
+            // Reserve three lines: the summary, a blank line and the key bindings.
             true => share(usize::from(area.height) - 3, wanted),
             false => {
                 let mut heights = [0; 3];
@@ -47,7 +47,7 @@ impl Picture<'_> {
                 heights
             }
         };
-        // Where there is room, an empty line stands between two lists.
+        // Separate the lists with blank lines if there is space.
         let used = heights.iter().sum::<usize>() + 3;
         let gap = u16::from(has_keys && used + 2 <= usize::from(area.height));
         let mut top = area.y + if has_keys { 2 } else { 1 };

@@ -1,6 +1,6 @@
 //! A table's columns, rows and layout.
 
-/// Between two columns.
+/// The number of spaces between columns.
 const GAP: usize = 2;
 /// Minimum width of the last column before others are dropped.
 const LAST_WIDTH_MIN: usize = 12;
@@ -21,11 +21,11 @@ pub(super) struct Column {
 pub(super) enum Tone {
     #[default]
     Plain,
-    /// Of less interest.
+    /// De-emphasized.
     Quiet,
     /// Needs attention.
     Warning,
-    /// It does not work.
+    /// Failed or unavailable.
     Bad,
 }
 
@@ -70,7 +70,7 @@ pub(super) struct List {
 }
 
 impl List {
-    /// Rows by their names, or by the numbers of a column.
+    /// Creates a list sorted by name, or by a column's sort key.
     pub(super) fn new(
         title: impl Into<String>,
         columns: &'static [Column],
@@ -92,7 +92,7 @@ impl List {
         later.unwrap_or(0)
     }
 
-    /// Which columns there is room for, and how wide they are.
+    /// The indexes and widths of the columns that fit.
     pub(super) fn fit(&self, width: usize) -> Vec<(usize, usize)> {
         let wanted = |column: usize| {
             let cells = self.rows.iter().map(|row| row.cells[column].text.chars().count());
@@ -123,7 +123,7 @@ impl List {
     }
 }
 
-/// `pi-10` comes after `pi-2`.
+/// A natural sort key, so that `pi-10` comes after `pi-2`.
 fn natural(name: &str) -> (String, u64, String) {
     let start = name.trim_end_matches(|letter: char| letter.is_ascii_digit());
     (start.to_owned(), name[start.len()..].parse().unwrap_or(0), name.to_owned())

@@ -95,7 +95,7 @@ fn percent(percent: f64, of: &str) -> Cell {
     Cell::new(format!("{percent:>3.0}%{of}")).weighing(percent).toned(tone)
 }
 
-#[expect(clippy::cast_precision_loss, reason = "nobody has so many")]
+#[expect(clippy::cast_precision_loss, reason = "counts are small")]
 fn number(number: usize) -> Cell {
     Cell::new(number.to_string()).weighing(number as f64)
 }
@@ -120,7 +120,7 @@ fn state(board: &Node, now: u64) -> Cell {
     }
 }
 
-/// All services, in the order of a column.
+/// All services, sorted by a column.
 pub(super) fn services(cluster: &Cluster, order: usize) -> List {
     let has_problems = cluster.services.values().any(|it| cluster.problem(it).is_some());
     let rows = cluster.services.values().map(|service| {

@@ -46,7 +46,7 @@ fn home() -> Cluster {
     });
     let mut cluster = Cluster::default();
     let change = serde_json::from_value(json!({"at": NOW, "put": put, "gone": []}));
-    cluster.take(change.expect("a change")).expect("it is understood");
+    cluster.take(change.expect("a change")).expect("it is valid");
     cluster
 }
 
@@ -96,7 +96,7 @@ fn everything_is_on_the_screen_at_once() {
 }
 
 #[test]
-fn a_narrow_terminal_shows_what_matters_most() {
+fn a_narrow_terminal_keeps_the_important_columns() {
     let expected = [
         " Bramble  3 nodes, 2 services: pi-",
         "",
@@ -129,7 +129,7 @@ fn every_size_is_drawn() {
 }
 
 #[test]
-fn keys_move_order_and_end() {
+fn keys_navigate_sort_and_quit() {
     let (cluster, mut view) = (home(), View::default());
     let marked = |view: &View, which: usize| {
         let list = &view.lists(&cluster, NOW)[which];
@@ -140,7 +140,7 @@ fn keys_move_order_and_end() {
     assert_eq!(marked(&view, 0), "c");
     press(&mut view, &cluster, &[KeyCode::Char('s')]);
     let busiest = view.lists(&cluster, NOW)[0].rows[0].id.clone();
-    assert_eq!((busiest.as_str(), marked(&view, 0).as_str()), ("b", "c"), "the mark stays");
+    assert_eq!((busiest.as_str(), marked(&view, 0).as_str()), ("b", "c"), "the selection stays");
     press(&mut view, &cluster, &[KeyCode::Tab, KeyCode::End]);
     let lists = view.lists(&cluster, NOW);
     assert_eq!((lists[2].title.as_str(), lists[2].rows.len()), ("TASK OF web", 2));

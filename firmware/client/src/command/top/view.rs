@@ -11,7 +11,7 @@ use super::{
 /// Rows moved by Page Up and Page Down.
 const PAGE: usize = 10;
 
-/// The lists, in the order they stand in.
+/// The indexes of the lists, in display order.
 pub(super) const BOARDS: usize = 0;
 pub(super) const SERVICES: usize = 1;
 pub(super) const TASKS: usize = 2;
@@ -19,16 +19,16 @@ pub(super) const TASKS: usize = 2;
 /// The navigation state.
 #[derive(Debug, Clone, Default)]
 pub(super) struct View {
-    /// The list that keys are for.
+    /// The list that has keyboard focus.
     pub(super) focus: usize,
-    /// By which column each list is ordered.
+    /// The sort column of each list.
     pub(super) orders: [usize; 3],
     marks: [Mark; 3],
     /// Whether the task list follows the selected service rather than the node.
     is_about_service: bool,
 }
 
-/// A row that stays marked when others come and go; `at` is where it was last.
+/// A selection that follows its row as others are added and removed; `at` is its last index.
 #[derive(Debug, Clone, Default)]
 struct Mark {
     id: String,
@@ -51,7 +51,7 @@ impl View {
         [boards, services, tasks]
     }
 
-    /// The marked row of a list, if it has any.
+    /// The selected row of a list; `None` if the list is empty.
     pub(super) fn marked(&self, which: usize, list: &List) -> Option<usize> {
         let mark = &self.marks[which];
         let known = list.rows.iter().position(|row| row.id == mark.id);

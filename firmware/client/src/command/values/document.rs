@@ -6,20 +6,20 @@ use bramble_api_types::document_reference::{ConfigReference, FileTarget, SecretR
 /// The default mode of a config. The node chooses the default for secrets.
 const CONFIG_MODE: u32 = 0o444;
 
-/// Reads a secret that a container gets.
+/// Parses a `--secret` value.
 pub(in crate::command) fn secret(text: &str) -> Result<SecretReference> {
     let (secret_name, file) = file(text)?;
     Ok(SecretReference { file, secret_id: String::new(), secret_name })
 }
 
-/// Reads a config that a container gets.
+/// Parses a `--config` value.
 pub(in crate::command) fn config(text: &str) -> Result<ConfigReference> {
     let (config_name, mut file) = file(text)?;
     file.mode.get_or_insert(CONFIG_MODE);
     Ok(ConfigReference { file, config_id: String::new(), config_name })
 }
 
-/// The name, and as which file.
+/// Parses the source name and the target file.
 fn file(text: &str) -> Result<(String, FileTarget)> {
     if !text.contains(['=', ',']) {
         return Ok((
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_alone_is_the_files_name_too() -> Result<()> {
+    fn the_target_defaults_to_the_source_name() -> Result<()> {
         let read = secret("key")?;
         assert_eq!((&*read.secret_name, &*read.file.name, read.file.mode), ("key", "key", None));
         let read = config("source=site,target=/etc/site,uid=33,mode=0440")?;

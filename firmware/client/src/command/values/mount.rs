@@ -5,7 +5,7 @@ use bramble_api_types::mount::{BindOptions, Mount, TmpfsOptions, VolumeOptions};
 
 use super::bytes;
 
-/// Reads a mount.
+/// Parses a `--mount` value.
 pub(in crate::command) fn mount(text: &str) -> Result<Mount> {
     let mut mount = Mount { kind: "volume".to_owned(), ..Mount::default() };
     let mut volume = VolumeOptions::default();

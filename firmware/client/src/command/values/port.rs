@@ -1,9 +1,9 @@
-//! `-p 8080:80/tcp` and `-p published=8080,target=80,mode=host`, and how such ports are shown
+//! Parses and formats published ports: `-p 8080:80/tcp`, `-p published=8080,target=80,mode=host`.
 
 use anyhow::{Result, anyhow, bail};
 use bramble_api_types::endpoint::Port;
 
-/// Reads what is published; a range gives several ports.
+/// Parses a `--publish` value. A range expands to several ports.
 pub(in crate::command) fn ports(text: &str) -> Result<Vec<Port>> {
     if text.contains('=') { Ok(vec![long(text)?]) } else { short(text) }
 }

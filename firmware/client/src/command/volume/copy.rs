@@ -36,7 +36,7 @@ pub struct Copy {
     archive: bool,
 }
 
-/// One end of a copy.
+/// The source or destination of a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum End {
     Volume { node: Option<String>, volume: String, path: String },
@@ -45,7 +45,7 @@ enum End {
 
 impl End {
     fn parse(text: &str) -> Self {
-        // As with `docker cp`, a path with a colon in it is written with a dot before.
+        // As with `docker cp`, a local path that contains a colon needs a prefix such as `./`.
         let is_path = text.starts_with(['.', '/', '~']) || Path::new(text).is_absolute();
         let Some((place, path)) = text.split_once(':').filter(|_| !is_path) else {
             return Self::Local(text.into());
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_end_of_a_copy_is_a_volume_or_a_path() {
+    fn a_copy_argument_is_a_volume_or_a_path() {
         let volume = |node: Option<&str>, volume: &str, path: &str| End::Volume {
             node: node.map(str::to_owned),
             volume: volume.to_owned(),

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_volumes_by_one_name_the_one_in_use_is_meant() {
+    fn an_ambiguous_name_selects_the_volume_in_use() {
         let both = [volume("pi-1", &[]), volume("pi-2", &["db.1"])];
         assert_eq!(choose(&both).unwrap().hostname, "pi-2");
         assert_eq!(choose(&both[..1]).unwrap().hostname, "pi-1");

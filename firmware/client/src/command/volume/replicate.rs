@@ -18,7 +18,7 @@ use crate::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a command waits on a volume that makes no progress, or on a silent cluster.
+/// How long a command waits for a stalled volume or an unreachable cluster.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 const GIB: u64 = 1 << 30;
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_size_leaves_room_and_never_grows_a_replicated_volume() {
+    fn the_default_size_has_headroom_and_never_grows_a_replicated_volume() {
         let size = |size, replication| {
             default_size(&ListedVolume { size, replication, ..ListedVolume::default() }).ok()
         };

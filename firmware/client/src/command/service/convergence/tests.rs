@@ -62,7 +62,7 @@ fn task_errors_are_reported() {
     };
     assert_eq!(judged("pending", "no board has room"), going("no board has room", true));
     assert_eq!(judged("pending", "waits for db to start"), going("waits for db to start", false));
-    assert_eq!(judged("failed", "exit 1"), going("exit 1", false), "once is nothing");
+    assert_eq!(judged("failed", "exit 1"), going("exit 1", false), "one failure is tolerated");
     let reason = "service web is paused: too many failed".to_owned();
     let stuck = judge(&service(1, 0, "paused"), &[], &current);
     assert_eq!(stuck, Progress::Stuck { reason });
@@ -85,7 +85,7 @@ fn only_repeated_failures_of_current_tasks_count() {
     assert_eq!(fresh, going);
 }
 
-/// Judges one replica whose tasks ended in these states, the latest first.
+/// Evaluates one replica whose tasks ended in these states, the latest first.
 fn after_exits(condition: &str, max_attempts: u64, states: &[&str]) -> Progress {
     let mut tasks: Vec<Task> =
         states.iter().map(|it| task("a", "shutdown", it, "exit 1")).collect();

@@ -1,4 +1,4 @@
-//! Brings the images that the containers run, whatever their tags mean by now.
+//! Transfers the exact images that the containers run, even if their tags have moved since.
 
 use std::{io, time::Duration};
 
@@ -81,7 +81,7 @@ pub(super) async fn plan(
             _ => route(client, member, declared, &written, architecture, warnings).await?,
         };
         if route == Route::Copy {
-            // A tag is the same for the whole cluster, so one that has another meaning is not moved.
+            // Tags are cluster-wide, so a tag that already names another image is not moved.
             let is_taken = match stored(client, &name).await? {
                 Some(known) => !known.is_same_as(image),
                 None => deployed.iter().any(|it| {

@@ -26,7 +26,7 @@ use crate::command::stack::data::tree::Tree;
 
 /// Read-only binds up to this total size become stack files, which tie no service to a node.
 const STACK_FILE_BYTES: u64 = 1_000 << 10;
-/// What a revision counts for each entry beside its content.
+/// The overhead that a revision counts for each entry, in addition to its content.
 const ENTRY_BYTES: u64 = 512;
 
 /// A value of `--skip`.
@@ -73,7 +73,7 @@ pub(super) struct Mounts {
     pub(super) left: Vec<(Usage, String)>,
 }
 
-/// What is behind a mount.
+/// The storage that backs a mount.
 #[derive(PartialEq, Eq)]
 enum Backing {
     Files,
@@ -123,7 +123,7 @@ impl Usage {
         format!("{}:{}", self.service, self.target)
     }
 
-    /// Makes it a bind mount of `source`, unless the files already say so.
+    /// Overrides the mount with a bind mount of `source`, unless the Compose files already match.
     fn bind(&self, source: &str, overrides: &mut Overrides) {
         if self.written.as_deref().or_else(|| self.declared["source"].as_str()) != Some(source) {
             let mut mount = self.entry("bind");

@@ -66,7 +66,7 @@ pub(super) async fn discard(client: &Client, plan: &Plan, has_stack: bool) -> Re
     Ok(())
 }
 
-/// Does what is possible while the source still runs.
+/// Runs the steps that do not require stopping the source.
 pub(super) async fn prepare(client: &Client, docker: &Docker, plan: &Plan) -> Result<()> {
     for image in &plan.images {
         let brought = image.bring(client, docker, &plan.stack, &plan.data).await;

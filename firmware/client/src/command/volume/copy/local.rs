@@ -1,4 +1,4 @@
-//! The end of a copy that is on this computer.
+//! The local source or destination of a copy.
 
 use std::path::{Path, PathBuf};
 
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_go_into_a_folder_or_get_a_new_name() {
+    fn files_go_into_a_directory_or_get_a_new_name() {
         let folder = tempfile::tempdir().unwrap();
         let base = folder.path();
         assert_eq!(target(base, false).unwrap(), (base.to_owned(), None));

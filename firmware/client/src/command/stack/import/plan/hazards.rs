@@ -11,7 +11,7 @@ use crate::command::stack::import::{
     project::{Project, items},
 };
 
-/// Changes below these paths are no data.
+/// Changes below these paths are not user data.
 const TEMPORARY: [&str; 8] =
     ["/dev", "/run", "/sbin/docker-init", "/tmp", "/var/cache", "/var/log", "/var/run", "/var/tmp"];
 /// Docker's code for a deleted path.
