@@ -70,7 +70,7 @@ pub(crate) fn run() -> ! {
         std::thread::sleep(LAST_WORDS);
     }
     power::settle(&places);
-    // The watchdog stays armed on the way to a reboot, in case the kernel gets stuck on it.
+    // The watchdog stays armed during a reboot, in case the kernel hangs.
     match watchdog {
         Some(watchdog) if is_power_off => watchdog.disarm(),
         _ => {}

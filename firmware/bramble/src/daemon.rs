@@ -46,7 +46,7 @@ pub struct Daemon {
     /// Parent cgroup for containers, relative to the root of each hierarchy
     #[arg(long, value_name = "PATH", default_value = CGROUP)]
     pub(crate) cgroup: PathBuf,
-    /// This is the daemon proper; the keeper is its parent
+    /// Run as the daemon, a child process of the supervisor
     #[arg(long, hide = true)]
     pub(crate) kept: bool,
     /// Quarantine corrupt cluster state and image indexes instead of failing, as an appliance does
@@ -55,7 +55,7 @@ pub struct Daemon {
     /// Serve the dashboard on ports 80 and 443 while they are free, as an appliance does
     #[arg(long, hide = true)]
     pub(crate) web_ports: bool,
-    /// The board is an appliance: process 1 is ours
+    /// Whether this node is an appliance, where Bramble is PID 1
     #[arg(skip)]
     pub(crate) appliance: bool,
 }
@@ -182,7 +182,7 @@ fn folder() -> impl TypedValueParser<Value = PathBuf> {
 }
 
 /// Exits with a status that the supervisor interprets.
-#[expect(clippy::exit, reason = "the exit code is how the daemon speaks to the keeper")]
+#[expect(clippy::exit, reason = "the supervisor interprets the daemon's exit code")]
 fn end(code: i32) -> ! {
     std::process::exit(code)
 }

@@ -55,7 +55,7 @@ fn targets() -> Targets {
     })
 }
 
-/// Saves a message that reaches the console by another way.
+/// Saves a message that is printed on the console separately.
 pub(crate) fn record(run_dir: &Path, message: &str) {
     let _ = daemon_log::Writer::new(run_dir).append(now(), message);
 }

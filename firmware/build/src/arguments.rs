@@ -136,7 +136,7 @@ mod tests {
         arguments.add_global("VERSION".to_owned(), some("1"));
         assert_eq!(arguments.global_value("VERSION"), some("1"));
         assert_eq!(arguments.global_value("TARGETARCH"), some("arm64"));
-        assert_eq!(arguments.global_value("A"), None, "it was not asked for");
+        assert_eq!(arguments.global_value("A"), None, "the argument was not declared");
         assert_eq!(arguments.visible().keys().collect::<Vec<_>>(), ["HTTP_PROXY"]);
         for (name, default) in [("A", some("default")), ("VERSION", None), ("EMPTY", None)] {
             arguments.add(name.to_owned(), default);

@@ -28,7 +28,7 @@ pub(crate) struct Command {
 pub struct Surroundings {
     /// The resource limits of each container.
     pub resources: ResourceLimits,
-    /// Bytes of `/dev/shm`; 0 is 64 MiB.
+    /// The size of `/dev/shm` in bytes; 0 selects 64 MiB.
     pub shared_memory_bytes: u64,
     /// Lines for `/etc/hosts`, `address name…`.
     pub hosts: Vec<String>,
@@ -54,7 +54,7 @@ pub enum RunCommandError {
     /// The output could not be read.
     #[error("failed to read the command's output")]
     Output(#[source] io::Error),
-    /// It could not be started.
+    /// The process could not be started.
     #[error("{0}")]
     NotStarted(String),
 }

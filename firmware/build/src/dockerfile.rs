@@ -48,7 +48,7 @@ pub(crate) struct Stage {
 /// An instruction with its text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// As it was written, on one line.
+    /// The source text, joined into one line.
     pub text: String,
     /// The parsed instruction.
     pub instruction: Instruction,

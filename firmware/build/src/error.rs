@@ -93,7 +93,7 @@ pub enum BuildError {
         /// The actual checksum.
         found: String,
     },
-    /// Only git could fetch it.
+    /// The source is a repository that can only be cloned with git.
     #[error(
         "fetching {0} requires git, which nodes do not have: `git clone` it and build from the \
          local directory"

@@ -11,13 +11,13 @@ use crate::{command::Surroundings, dockerfile::RunNetwork};
 pub struct BuildRequest {
     /// The URL of a context or a lone Dockerfile; empty uses the uploaded context.
     pub remote: String,
-    /// Where the Dockerfile is in the context; empty is `Dockerfile`.
+    /// The Dockerfile's path in the context; empty selects `Dockerfile`.
     pub dockerfile: String,
     /// The image's tags.
     pub names: BTreeSet<ImageName>,
-    /// `--build-arg`; `None` is one without a value.
+    /// `--build-arg`; `None` is an argument without a value.
     pub arguments: BTreeMap<String, Option<String>>,
-    /// The last stage to build; empty is the last.
+    /// The target stage; empty selects the last one.
     pub target: String,
     /// Labels of the image.
     pub labels: BTreeMap<String, String>,
@@ -31,7 +31,7 @@ pub struct BuildRequest {
     pub platform: Option<Platform>,
     /// The variant of that platform, such as `v7`; empty is its default.
     pub variant: String,
-    /// The network of its commands.
+    /// The network for `RUN` instructions.
     pub network: RunNetwork,
     /// Other settings for `RUN` containers.
     pub surroundings: Surroundings,

@@ -28,13 +28,13 @@ pub struct RunConfig {
     /// `user[:group]`
     #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub user: String,
-    /// Ports that it listens on.
+    /// The exposed ports.
     #[serde(with = "json::set", skip_serializing_if = "BTreeSet::is_empty")]
     pub exposed_ports: BTreeSet<String>,
     /// `NAME=value`
     #[serde(deserialize_with = "nullable")]
     pub env: Vec<String>,
-    /// The arguments, or the program.
+    /// The entrypoint's arguments, or the command if there is no entrypoint.
     #[serde(deserialize_with = "nullable")]
     pub cmd: Vec<String>,
     /// The health check.
@@ -138,7 +138,7 @@ impl RunConfig {
         Ok(())
     }
 
-    /// The environment, by names.
+    /// The environment variables by name.
     pub(crate) fn variables(&self) -> BTreeMap<String, String> {
         let pair = |entry: &String| {
             let (name, value) = entry.split_once('=').unwrap_or((entry, ""));

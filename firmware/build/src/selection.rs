@@ -28,7 +28,7 @@ pub(crate) struct Selected {
     pub(crate) name: String,
     /// The end of `path` that `--parents` recreates in the destination; otherwise empty.
     pub(crate) kept_path: String,
-    /// `file:` or `dir:`, and the digest of all that is copied.
+    /// `file:` or `dir:`, followed by the digest of the copied content.
     pub(crate) digest: String,
 }
 
@@ -43,7 +43,7 @@ pub enum SelectError {
         /// The requested path.
         path: String,
     },
-    /// It is not in the image.
+    /// The path is not in the image.
     #[error("stat {path}: file does not exist")]
     NotInImage {
         /// The requested path.
@@ -61,7 +61,7 @@ pub enum SelectError {
         /// The requested path.
         path: String,
     },
-    /// It cannot be read.
+    /// The path cannot be read.
     #[error("cannot read {path}")]
     Io {
         /// The requested path.
@@ -72,7 +72,7 @@ pub enum SelectError {
     },
 }
 
-/// Where files are selected from.
+/// The root from which files are selected.
 #[derive(Debug)]
 pub(crate) struct Origin {
     root: OwnedFd,

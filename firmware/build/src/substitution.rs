@@ -101,7 +101,8 @@ impl Reader<'_> {
                 '"' => return Ok(()),
                 '$' => text.push_str(&self.variable()?),
                 character if character == self.with.escape => {
-                    // Only these can be escaped here; elsewhere it is an ordinary character.
+                    // Only these can be escaped here; before others, the escape character is
+                    // literal.
                     let is_escaped = |it: &char| matches!(it, '"' | '$') || *it == character;
                     text.push(self.rest.next_if(is_escaped).unwrap_or(character));
                 }
@@ -113,7 +114,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Reads what follows a `$`.
+    /// Parses the variable reference after a `$`.
     fn variable(&mut self) -> Result<String, String> {
         if self.rest.next_if_eq(&'{').is_none() {
             let name = self.name();
@@ -136,7 +137,7 @@ impl Reader<'_> {
         Ok(text)
     }
 
-    /// Reads what follows the name in `${name…}`.
+    /// Parses the modifier after the name in `${name…}`.
     fn modified(&mut self, name: &str) -> Result<String, String> {
         let is_empty_unset = self.rest.next_if_eq(&':').is_some();
         let value = self.value(name).filter(|value| !(is_empty_unset && value.is_empty()));

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_of_variables_are_read_as_compose_reads_them() {
+    fn env_files_are_parsed_as_in_compose() {
         let outer: Environment = [("HOME".to_owned(), "/root".to_owned())].into();
         let text =
             "# first\nA=1 # one\nexport B = \"two\\n$A\"\nC='$A'\nHOME\nD: x#y\nE=\n\nF=\\$5";

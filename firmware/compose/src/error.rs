@@ -12,11 +12,11 @@ pub struct ComposeError {
     pub file: String,
     /// The line, from 1; 0 if it is not known.
     pub line: usize,
-    /// The place in the model, `services.web.ports`; may be empty.
+    /// The key path, such as `services.web.ports`; may be empty.
     pub place: String,
     /// The error message.
     pub reason: String,
-    /// What an editor can point to.
+    /// Structured details for an editor to highlight.
     pub detail: ErrorDetail,
 }
 
@@ -35,7 +35,7 @@ impl ComposeError {
         Self { place: place.join("."), ..Self::new(reason) }
     }
 
-    /// Sets what an editor can point to.
+    /// Sets the details for an editor.
     #[must_use]
     pub fn with_detail(self, detail: ErrorDetail) -> Self {
         Self { detail, ..self }
@@ -54,7 +54,7 @@ impl ComposeError {
         self.with_detail(inner.map(|it| it.detail.clone()).unwrap_or_default())
     }
 
-    /// Names the file unless another is named already.
+    /// Sets the file unless one is already set.
     pub(crate) fn in_file(self, file: &str) -> Self {
         if self.file.is_empty() { Self { file: file.to_owned(), ..self } } else { self }
     }

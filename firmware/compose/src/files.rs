@@ -12,7 +12,7 @@ const BYTES: usize = 1 << 20;
 /// Variables and their values.
 pub type Environment = BTreeMap<String, String>;
 
-/// The files around a Compose file.
+/// Access to the files that a Compose file refers to.
 pub trait Files {
     /// The whole content of a file.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;

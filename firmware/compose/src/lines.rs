@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::error::ComposeError;
 
-/// The line of a value, and of those in it that have keys.
+/// The source line of a value and of its nested keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Lines {
     line: usize,
@@ -32,7 +32,7 @@ impl Lines {
     }
 }
 
-/// The lines of all files that a model was made of.
+/// The source lines of all files that were merged into a model.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Origins(Vec<(String, Lines)>);
 

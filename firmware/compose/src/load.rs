@@ -1,4 +1,4 @@
-//! Loading: from files to the model.
+//! Loads Compose files into a model.
 
 use std::{
     collections::BTreeMap,
@@ -31,9 +31,9 @@ pub struct Request {
     pub folder: PathBuf,
     /// The stack name. If empty, defaults to the name in the files, then to the directory name.
     pub name: String,
-    /// Variables.
+    /// The variables for interpolation.
     pub environment: Environment,
-    /// The files of variables to read instead of `.env`; later ones take precedence.
+    /// The environment files to read instead of `.env`; later ones take precedence.
     pub env_files: Vec<PathBuf>,
     /// The enabled profiles; `*` enables all.
     pub profiles: Vec<String>,
@@ -46,7 +46,7 @@ pub struct Request {
 pub struct Model {
     /// The stack's name.
     pub name: String,
-    /// What `docker compose config --format json` prints.
+    /// The model in the format of `docker compose config --format json`.
     pub json: Value,
     /// Warnings, such as unknown keys and unset variables.
     pub warnings: Vec<String>,

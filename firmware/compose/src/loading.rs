@@ -34,7 +34,7 @@ pub(crate) struct Loading<'a> {
     pub(crate) open: Vec<PathBuf>,
     /// Source locations in the files read so far.
     pub(crate) origins: Origins,
-    /// Bytes that may still be read.
+    /// The remaining size budget in bytes.
     left: usize,
 }
 
@@ -56,7 +56,7 @@ impl<'a> Loading<'a> {
         Ok(())
     }
 
-    /// The documents of a file, with their variables filled.
+    /// The YAML documents of a file, after interpolation.
     pub(crate) fn documents(
         &mut self,
         folder: &Path,

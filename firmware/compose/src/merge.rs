@@ -167,7 +167,7 @@ mod tests {
             "command": "b", "environment": ["A=2"], "ports": ["81"],
             "networks": {"two": {"aliases": ["x"]}}, "image": "new", "group_add": ["b", "c"],
         }}});
-        let merged = merge(earlier, later, &Place::new()).expect("sound");
+        let merged = merge(earlier, later, &Place::new()).expect("valid");
         assert_eq!(
             merged["services"]["web"],
             json!({

@@ -104,7 +104,7 @@ fn raw(text: &str) -> Environment {
     pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
-/// `key=value` entries, or a mapping, as a mapping.
+/// Converts a list of `key=value` entries to a mapping. A mapping is returned unchanged.
 pub(crate) fn mapping(value: Value) -> Map<String, Value> {
     match value {
         Value::Object(mapping) => mapping,
@@ -196,7 +196,7 @@ pub(crate) fn settle(
     Ok(())
 }
 
-/// `scale` is another word for `deploy.replicas`.
+/// `scale` is an alias of `deploy.replicas`.
 fn settle_scale(service: &mut Map<String, Value>) -> Result<(), ComposeError> {
     let Some(scale) = service.get("scale").filter(|scale| !scale.is_null()).cloned() else {
         return Ok(());

@@ -1,12 +1,12 @@
-//! Places in the model, and patterns of them.
+//! Key paths in the model, and patterns that match them.
 
-/// Where a value is: the keys that lead to it; `[]` is a member of a list.
+/// The key path of a value. `[]` stands for a list element.
 pub(crate) type Place = Vec<String>;
 
-/// A member of a list.
+/// The path component for a list element.
 pub(crate) const MEMBER: &str = "[]";
 
-/// The place of a value in the one at `place`.
+/// Appends `key` to a key path.
 pub(crate) fn next(place: &[String], key: &str) -> Place {
     let mut next = Vec::with_capacity(place.len() + 1);
     next.extend_from_slice(place);
@@ -14,14 +14,14 @@ pub(crate) fn next(place: &[String], key: &str) -> Place {
     next
 }
 
-/// Whether a place is one of a pattern's: `services.*.ports`.
+/// Whether a key path matches a pattern such as `services.*.ports`.
 pub(crate) fn matches(place: &[String], pattern: &str) -> bool {
     let mut parts = pattern.split('.');
     let is_same = |key: &String| parts.next().is_some_and(|part| part == "*" || part == key);
     place.iter().all(is_same) && parts.next().is_none()
 }
 
-/// The first of a table's entries whose pattern has the place.
+/// The first table entry whose pattern matches the key path.
 pub(crate) fn find<'t, T>(table: &'t [(&str, T)], place: &[String]) -> Option<&'t T> {
     table.iter().find(|(pattern, _)| matches(place, pattern)).map(|(_, entry)| entry)
 }
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_has_places_of_its_own_depth() {
+    fn a_pattern_matches_only_paths_of_the_same_depth() {
         let place = |text: &str| text.split('.').map(str::to_owned).collect::<Place>();
         assert!(matches(&place("services.web.ports"), "services.*.ports"));
         assert!(matches(&place("services.web.ports.[]"), "services.*.ports.*"));

@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn short_port_syntax_is_expanded() {
-        let all = |text| ports(text).expect("sound");
+        let all = |text| ports(text).expect("valid");
         assert_eq!(
             all("8080:80"),
             [json!({"mode": "ingress", "target": 80, "published": "8080", "protocol": "tcp"})]

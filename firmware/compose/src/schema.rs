@@ -29,15 +29,15 @@ pub(crate) enum Kind {
     Test,
     /// A list of strings.
     Texts,
-    /// `key=value`, each with a value.
+    /// A mapping in which every key has a value.
     Mapping,
-    /// `key=value`, some without a value.
+    /// A mapping in which values are optional.
     Variables,
     /// Hosts and their addresses.
     Hosts,
     /// A soft and a hard limit, or one for both.
     Limits,
-    /// Anything, as it is.
+    /// Any value, passed through unchanged.
     Any,
     /// An optional object.
     Object(Fields),
@@ -45,7 +45,7 @@ pub(crate) enum Kind {
     Always(Fields),
     /// Objects by name.
     Objects(Fields),
-    /// Several objects.
+    /// A list of objects.
     List(Fields),
 }
 

@@ -12,7 +12,7 @@ use crate::{
     schema::{Fields, Kind, MODEL},
 };
 
-/// Shapes a whole model.
+/// Converts a whole model to its schema types.
 pub(crate) fn shape(model: Value, warnings: &mut Vec<String>) -> Result<Value, ComposeError> {
     let Value::Object(mut model) = model else {
         return Err(ComposeError::new("the Compose file is empty"));
@@ -83,7 +83,7 @@ fn check_volume_options(options: &Value, place: &Place) -> Result<(), ComposeErr
 /// The field that an unknown key is probably a misspelling of.
 fn nearest(key: &str, fields: Fields) -> Option<&'static str> {
     let key = key.to_lowercase();
-    // The words of `docker run --mount` and other tools.
+    // Map the option names of `docker run --mount` and other tools to Compose's.
     let key = match key.as_str() {
         "mount" | "mounts" | "binds" => "volumes",
         "src" => "source",
@@ -207,7 +207,7 @@ fn is_left_out(value: &Value, kind: Kind) -> bool {
     }
 }
 
-/// A value as people would write it.
+/// Formats a value as plain text.
 pub(crate) fn text(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
@@ -253,7 +253,7 @@ fn command(value: Value, kind: Kind, place: &Place) -> Result<Value, ComposeErro
     }
 }
 
-/// `name=address` each, sorted.
+/// Converts host entries to a sorted list of `name=address`.
 fn hosts(value: Value) -> Result<Value, String> {
     let entries: Vec<(String, String)> = match value {
         Value::Object(mapping) => mapping

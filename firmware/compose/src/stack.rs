@@ -51,17 +51,17 @@ pub use plan::{Existing, Step, plan, removal};
 pub(crate) use preview::changes;
 pub use preview::remarks;
 
-/// The label that keeps the image as the file names it. Docker's.
+/// Docker's label for the image name as written in the Compose file.
 pub const IMAGE_LABEL: &str = "com.docker.stack.image";
 /// The label listing the dependencies that gate a service's first task: `db=healthy job=done`.
 pub const DEPENDS_LABEL: &str = "bramble.depends-on";
 
-/// The objects of a stack, each as it is created.
+/// The specifications of a stack's objects.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Stack {
     /// Its name.
     pub name: String,
-    /// Networks that it does not share with others.
+    /// The stack's own networks, excluding external ones.
     pub networks: Vec<NewNetwork>,
     /// Secrets, with their data.
     pub secrets: Vec<DocumentSpec>,
@@ -118,7 +118,7 @@ impl Stack {
     }
 }
 
-/// Makes a stack of a model. The files of secrets and configs are read below `folder`.
+/// Translates a model to a stack. Secret and config files are read relative to `folder`.
 pub fn stack(
     model: &Model,
     folder: &Path,

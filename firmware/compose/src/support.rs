@@ -12,9 +12,9 @@ use crate::{
 /// The treatment of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Support {
-    /// It has its meaning. The keys below it have rules of their own.
+    /// The key is supported. Nested keys have their own rules.
     Works,
-    /// It and the keys below it have no effect, and a warning says what happens instead.
+    /// The key and its nested keys have no effect. A warning describes the actual behaviour.
     Ignored,
     /// The file is refused.
     Refused,

@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn short_mount_syntax_is_expanded() {
-        let mount = |text| mount(text).expect("sound");
+        let mount = |text| mount(text).expect("valid");
         assert_eq!(
             mount("data:/var/lib//data/"),
             json!({"type": "volume", "source": "data", "target": "/var/lib/data", "volume": {}})

@@ -111,7 +111,7 @@ struct Reader<'a> {
     document: Document,
 }
 
-/// How much was read.
+/// The amount of parsed data.
 #[derive(Debug, Clone, Copy, Default)]
 struct Size {
     values: usize,
@@ -144,7 +144,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// One value; `None` if its tag takes it away.
+    /// Parses one value; `None` if a `!reset` tag removes it.
     fn value(
         &mut self,
         event: Event<'a>,
@@ -273,14 +273,14 @@ mod tests {
     }
 
     #[test]
-    fn anchors_and_merge_keys_are_written_out() {
+    fn anchors_and_merge_keys_are_expanded() {
         let document = one("x-a: &a {restart: always, image: one}\nb:\n  <<: *a\n  image: two\n");
         assert_eq!(document.root["b"], json!({"restart": "always", "image": "two"}));
         assert_eq!(document.line("b.image.what"), 4);
     }
 
     #[test]
-    fn a_bomb_of_aliases_is_refused() {
+    fn an_alias_bomb_is_refused() {
         let mut text = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n".to_owned();
         for level in 1..10 {
             let (name, below) = (format!("a{level}"), format!("*a{}", level - 1));

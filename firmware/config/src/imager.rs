@@ -58,8 +58,8 @@ fn table(settings: &[(&str, &str)]) -> Table {
     said.map(|(key, value)| ((*key).to_owned(), Value::from(*value))).collect()
 }
 
-/// The words of a line, as a shell reads what Imager quotes. Empty if the line has an invalid byte
-/// or an unquoted expansion.
+/// Splits a line with shell quoting rules. Empty if the line has an invalid byte or an unquoted
+/// expansion.
 fn words(line: &str) -> Vec<String> {
     let split = |line: &str| bramble_units::split_shell_words(line).unwrap_or_default();
     let words = split(line);

@@ -36,7 +36,7 @@ fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Er
     }
 }
 
-/// Without the proxy: its address may hold a password.
+/// Omits the proxy, whose URL may contain a password.
 impl fmt::Debug for ImagesConfig {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter

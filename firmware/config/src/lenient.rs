@@ -16,7 +16,8 @@ use super::{
 
 /// The maximum number of bytes that are parsed. No real configuration is longer.
 const TEXT_MAX: usize = 64 * 1_024;
-/// Lines that a single value may span when the text is read line by line, and has few problems.
+/// The maximum number of lines in one value during line-by-line parsing, until the problem limit is
+/// reached.
 const VALUE_LINES_MAX: usize = 64;
 /// The maximum number of reported problems. More suggest that this is the wrong file.
 const PROBLEMS_MAX: usize = 16;
@@ -82,7 +83,7 @@ pub(super) fn gather(decoded: &Text) -> (Settings, Vec<Problem>) {
 pub(super) fn sift(settings: Settings) -> Sifted {
     let Settings { table, lines, .. } = settings;
     let mut may_affect_wifi = false;
-    // By line, then in no particular order.
+    // Problems are reported by line number; the order within a line is unspecified.
     let mut problems: Vec<Problem> = Vec::new();
     let mut sound = Table::new();
     for (section, content) in table {

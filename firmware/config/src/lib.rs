@@ -42,7 +42,7 @@ pub use text::{SyntaxError, parse_file};
 pub const TEMPLATE: &str = include_str!("bramble.toml");
 /// Docker's own port for its API over TLS.
 pub const API_PORT: u16 = 2376;
-/// Where a node reaches the built-in broker.
+/// The built-in broker's URL on every node.
 pub const BUILTIN_BROKER_URL: &str = "mqtt://127.0.0.1:1883";
 /// The warning for an SD card without a cluster key or join token.
 pub const NO_CLUSTER: &str = "[cluster] key: no key or token is set, so the node waits for approval on the dashboard; set \
@@ -106,7 +106,7 @@ pub struct ClusterConfig {
     pub key: Option<ClusterKey>,
     /// A token from `bramble cluster join-token`, to join over a routed network.
     pub token: Option<String>,
-    /// Where to present the token: any manager's address.
+    /// The addresses of managers to join with the token.
     pub join: Vec<SocketAddr>,
     /// Whether a node without a key or token requests approval to join. An appliance does by
     /// default.

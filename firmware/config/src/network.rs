@@ -112,7 +112,7 @@ impl Prefixed {
     }
 }
 
-/// The text is not an address with its prefix.
+/// The text is not a host address in CIDR notation.
 #[derive(Debug, thiserror::Error)]
 #[error("invalid address: expected a host address in CIDR notation, such as 192.168.1.10/24")]
 pub struct ParsePrefixedError;

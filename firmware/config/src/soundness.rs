@@ -127,7 +127,7 @@ fn text<'de, D: Deserializer<'de>>(
     if is_sound(&text) { Ok(Some(text)) } else { Err(D::Error::custom(rule)) }
 }
 
-/// Host names by RFC 1123, one label.
+/// Whether this is a single-label hostname according to RFC 1123.
 fn is_hostname(name: &str) -> bool {
     let is_sound = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
     (1..=63).contains(&name.len())
@@ -159,7 +159,7 @@ fn is_mqtt_url(url: &str) -> bool {
     is_place(rest.strip_suffix('/').unwrap_or(rest))
 }
 
-/// A host, with or without a port.
+/// Whether this is a host with an optional port.
 fn is_place(rest: &str) -> bool {
     let (host, port) = match rest.rsplit_once(':') {
         // The colons of an IPv6 address are inside brackets.
@@ -226,7 +226,7 @@ pub(super) fn unknown_key(message: &str) -> Option<(&str, &str)> {
     message.strip_prefix("unknown field `").and_then(|rest| rest.split_once('`'))
 }
 
-/// A key as a message shows it.
+/// Formats a key for an error message.
 pub(super) fn shown(key: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     match key.len() <= KEY_SHOWN_MAX && key.bytes().all(is_plain) {

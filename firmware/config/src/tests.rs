@@ -42,7 +42,7 @@ fn the_uncommented_template_is_valid() {
     let lines = TEMPLATE.lines();
     let text: Vec<_> =
         lines.map(|line| if is_setting(line) { filled(line) } else { line.to_owned() }).collect();
-    let config = read(&text.join("\n")).expect("it is sound");
+    let config = read(&text.join("\n")).expect("it is valid");
     assert!(config.wifi.is_some() && config.mqtt.is_some() && config.cluster.names_one());
     assert_eq!(config.network.method(), Method::Static);
     assert_eq!(config.time.servers, ["192.168.1.1"]);
@@ -141,7 +141,7 @@ fn secrets_are_not_shown_by_debug() {
          \"hunter222\"\n",
         key()
     );
-    let shown = format!("{:?}", read(&text).expect("it is sound"));
+    let shown = format!("{:?}", read(&text).expect("it is valid"));
     assert!(!shown.contains(&key()) && !shown.contains("hunter"), "{shown}");
 }
 
@@ -300,6 +300,6 @@ fn the_builtin_broker_requires_credentials() {
         read(open).expect_err("it has no password").contains("requires `username` and `password`")
     );
     assert_eq!(Config::read_lenient(open).0.mqtt, None);
-    let config = read(&format!("{open}password = \"sesame\"\n")).expect("it is sound");
+    let config = read(&format!("{open}password = \"sesame\"\n")).expect("it is valid");
     assert_eq!(config.mqtt.expect("it reports").url, "mqtt://127.0.0.1:1883");
 }

@@ -21,7 +21,7 @@ use crate::{
     ioctl,
 };
 
-/// Name prefixes of devices that hold nobody's files, or that something else manages.
+/// Name prefixes of devices that hold no user data or are managed elsewhere.
 const HIDDEN: [&str; 7] = ["ram", "zram", "dm-", "drbd", "sr", "fd", "nbd"];
 
 /// A whole disk or a partition.

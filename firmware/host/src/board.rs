@@ -100,7 +100,7 @@ pub fn uptime(sources: &Sources) -> Result<Duration, ReadBoardError> {
         .ok_or(ReadBoardError::Content { path, what: "the uptime" })
 }
 
-/// The operating system and architecture this binary was built for, by the OCI's names.
+/// The OCI names of the operating system and architecture that this binary was built for.
 pub fn platform() -> Platform {
     let architecture = match std::env::consts::ARCH {
         "x86_64" => "amd64",

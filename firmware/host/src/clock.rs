@@ -30,7 +30,7 @@ const LATEST: u64 = 4_102_444_800;
 /// Smaller clock differences are ignored.
 const TOLERANCE: Duration = Duration::from_secs(1);
 
-/// The clock could not be set or the time not be saved.
+/// The clock could not be set or saved.
 #[derive(Debug, thiserror::Error)]
 pub enum ClockError {
     /// The kernel refused the time.

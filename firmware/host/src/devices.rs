@@ -183,6 +183,6 @@ mod tests {
         assert_eq!(fs::read_link(&made).unwrap(), Path::new("../../ttyUSB0"));
         link(&places, &found).unwrap();
         link(&places, &[]).unwrap();
-        assert!(fs::symlink_metadata(made).is_err(), "the stick is gone, and so is its name");
+        assert!(fs::symlink_metadata(made).is_err(), "the unplugged device's link is removed");
     }
 }

@@ -38,7 +38,7 @@ pub struct Disk {
     folder: PathBuf,
 }
 
-/// Where a partition lies on its disk, in sectors.
+/// A partition's position and size, in sectors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extent {
     /// The first sector.
@@ -74,7 +74,7 @@ impl Disk {
         self.device.with_file_name(self.partition_name(number))
     }
 
-    /// How many sectors it has.
+    /// The disk's size in sectors.
     pub fn sectors(&self) -> Option<u64> {
         number(&self.folder.join("size"))
     }
@@ -133,13 +133,13 @@ impl Disk {
             .filter(|name| !NO_CARD.iter().any(|prefix| name.starts_with(prefix)))
             .take(DISKS_MAX)
             .collect();
-        // A card reader plugged into a USB port is `sd…`: it is chosen last.
+        // USB card readers are named `sd…`, and sort last.
         names.sort_by_key(|name| (name.starts_with("sd"), name.clone()));
         let disks = names.iter().map(|name| Self::named(places, name));
         disks.filter(|disk| disk.extent(1).is_some() && has_label(&disk.partition(1))).collect()
     }
 
-    /// `mmcblk0` has `mmcblk0p1`, `sda` has `sda1`: the kernel sets a `p` after a digit.
+    /// `mmcblk0` has `mmcblk0p1`, `sda` has `sda1`: the kernel inserts a `p` after a digit.
     fn partition_name(&self, number: u8) -> String {
         let separator =
             if self.name.ends_with(|last: char| last.is_ascii_digit()) { "p" } else { "" };

@@ -53,7 +53,7 @@ pub enum Fat32Error {
     /// The file system is corrupt.
     #[error("the file system on the first partition is corrupt: {0}; flash the card again")]
     Damaged(&'static str),
-    /// The file is not there.
+    /// The file does not exist.
     #[error("{0} not found on the first partition: is this a Bramble card?")]
     NoFile(String),
     /// The file is not one sector long.
@@ -298,7 +298,7 @@ impl<'a> Volume<'a> {
     /// The clusters of a file. A chain longer than any that Bramble writes is taken for a loop.
     fn clusters(&mut self, entry: &Entry) -> Result<Vec<u32>, Fat32Error> {
         let mut chain = Vec::new();
-        // An empty file has no first one.
+        // An empty file has no first cluster.
         let mut cluster = if entry.first == 0 { CHAIN_END } else { entry.first };
         while cluster < CHAIN_END {
             if chain.len() >= self.clusters_of(BYTES_MAX) {
@@ -371,7 +371,7 @@ fn file_entry(name: &str, at: u64, entry: &[u8; ENTRY]) -> Entry {
     }
 }
 
-/// A long name, gathered from the entries before the file's own.
+/// A long file name, assembled from the entries before its short entry.
 #[derive(Debug, Default)]
 struct LongName {
     /// The next entry's sequence number. The entries are stored in reverse order.

@@ -2,7 +2,7 @@
 //!
 //! All of this crate's unsafe code is here.
 
-#![expect(unsafe_code, reason = "the kernel takes these by number and pointer alone")]
+#![expect(unsafe_code, reason = "these system calls take raw pointers")]
 
 use std::{
     ffi::{CStr, CString, c_char, c_int, c_longlong, c_void},

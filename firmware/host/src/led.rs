@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn each_sign_has_its_pattern() {
+    fn each_state_has_its_pattern() {
         let (_sys, sources) = board(&["PWR", "ACT"]);
         let mut led = Led::find(&sources, None).unwrap();
         let read = |file: &str| {
@@ -127,7 +127,7 @@ mod tests {
         assert_eq!((read("trigger"), read("brightness")), ("none".to_owned(), "255".to_owned()));
         fs::write(sources.sys.join("class/leds/ACT/brightness"), "0").unwrap();
         led.show(Sign::Member).unwrap();
-        assert_eq!(read("brightness"), "0", "the same sign is not shown anew");
+        assert_eq!(read("brightness"), "0", "the pattern is not restarted");
     }
 
     #[test]

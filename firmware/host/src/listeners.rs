@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kernels_table_is_read_as_it_is() -> std::io::Result<()> {
+    fn the_real_socket_table_is_parsed() -> std::io::Result<()> {
         let Some(socket) =
             (20_000..30_000).find_map(|port| UdpSocket::bind(("127.0.0.1", port)).ok())
         else {

@@ -66,7 +66,7 @@ fn best_algorithm(offered: &str) -> Option<&'static str> {
     ALGORITHMS.iter().copied().find(|name| has(name))
 }
 
-/// What `mkswap` writes: the first page of a swap area (`union swap_header` of linux/swap.h).
+/// The first page of a swap area, as `mkswap` writes it (`union swap_header` of linux/swap.h).
 fn swap_header(bytes: u64, page: usize) -> Option<Vec<u8>> {
     let pages = u32::try_from(bytes / u64::try_from(page).ok()?).ok()?;
     let last_page = pages.checked_sub(1)?;

@@ -62,7 +62,7 @@ pub struct Modules {
 /// A module could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// There are no modules for the kernel that runs.
+    /// There are no modules for the running kernel.
     #[error("the directory {} has no modules.dep", folder.display())]
     Index {
         /// The module directory.
@@ -175,8 +175,8 @@ impl Modules {
     }
 }
 
-/// The program `modprobe` as the kernel calls it: `modprobe -q -- NAME`. `args` are what follows
-/// the program's name.
+/// The entry point of `modprobe` as the kernel calls it: `modprobe -q -- NAME`. `args` excludes the
+/// program name.
 pub fn modprobe_main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let names: Vec<String> = args
         .into_iter()

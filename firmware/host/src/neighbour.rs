@@ -81,7 +81,7 @@ mod tests {
         let is_root = fs::metadata("/proc/self")?.uid() == 0;
         assert_eq!(is_of_the_machine(peer, own, &sources), is_root);
         drop(client);
-        assert!(!is_of_the_machine(peer, own, &sources), "nobody has it");
+        assert!(!is_of_the_machine(peer, own, &sources), "no process holds it");
         Ok(())
     }
 

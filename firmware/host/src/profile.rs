@@ -23,7 +23,7 @@ const FILES: &[&str] = &[
 /// The `compatible` string for QEMU's PC, which has no device tree.
 const QEMU_PC: &str = "qemu,q35";
 
-/// A kind of board, as far as the firmware needs to know it; the image builder reads more.
+/// The fields of a board profile that the firmware uses. The image builder reads more.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Profile {
     /// The display name.
@@ -56,7 +56,7 @@ pub struct Leds {
     pub status: Option<String>,
 }
 
-/// All profiles. One that cannot be read is left out; a test reads them all.
+/// All profiles. Invalid ones are skipped; a test checks that there are none.
 static PROFILES: LazyLock<Vec<Profile>> =
     LazyLock::new(|| FILES.iter().filter_map(|text| toml::from_str(text).ok()).collect());
 

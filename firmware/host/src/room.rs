@@ -14,8 +14,8 @@ pub fn shortage(folder: &Path) -> Option<&'static str> {
     measure(folder).and_then(|(free, total)| judge(free, total))
 }
 
-/// Whether the disk that holds `folder` is full. One that was full needs twice the minimum, so that
-/// the answer rarely changes.
+/// Whether the disk that holds `folder` is full. A disk that was full needs twice the minimum free
+/// space, so that the result does not flap.
 pub fn is_full(folder: &Path, was_full: bool) -> bool {
     measure(folder).is_some_and(|(free, total)| free < minimum(total) << u8::from(was_full))
 }

@@ -22,7 +22,7 @@ pub struct Sensors {
     processor: Option<ProcessorTime>,
 }
 
-/// Time that all cores together spent since boot, in kernel ticks.
+/// The total CPU time of all cores since boot, in kernel ticks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct ProcessorTime {
     busy: u64,
@@ -107,8 +107,8 @@ fn read_processor(sources: &Sources) -> Option<ProcessorTime> {
     parse_processor(&fs::read_to_string(sources.proc.join("stat")).ok()?)
 }
 
-/// The first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal; what
-/// follows is counted in user already (proc_stat(5)).
+/// Parses the first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq and steal.
+/// The remaining columns are already included in user time (proc_stat(5)).
 fn parse_processor(stat: &str) -> Option<ProcessorTime> {
     let line = stat.lines().next()?.strip_prefix("cpu ")?;
     let times: Vec<u64> =

@@ -20,7 +20,7 @@ pub enum Slot {
 }
 
 impl Slot {
-    /// The slot that is not this one: where an update goes.
+    /// The other slot, to which an update is written.
     pub fn other(self) -> Self {
         match self {
             Self::A => Self::B,

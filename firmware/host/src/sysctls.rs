@@ -4,7 +4,7 @@ use std::{fs, io};
 
 use crate::{Places, findings::Findings};
 
-/// Path below `/proc/sys`, value.
+/// Each setting's path below `/proc/sys`, and its value.
 const SETTINGS: &[(&str, &str)] = &[
     // Swap is compressed memory and costs no disk: using it early keeps the page cache.
     ("vm/swappiness", "100"),
@@ -49,7 +49,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("net/ipv4/neigh/default/gc_thresh3", "4096"),
 ];
 
-/// Writes all settings. One that this kernel does not have is left out.
+/// Writes all settings, skipping those that this kernel lacks.
 pub(crate) fn write_all(places: &Places, findings: &mut Findings) {
     let root = places.sources.proc.join("sys");
     for (name, value) in SETTINGS {

@@ -39,7 +39,7 @@ struct Record {
 }
 
 impl LabDirectory {
-    /// The lab in `path`, whether or not there is one yet.
+    /// The lab in `path`, which may not exist yet.
     pub(crate) fn new(path: &Path) -> Self {
         // The cgroup is named after the path, so all spellings must agree.
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
@@ -65,12 +65,13 @@ impl LabDirectory {
         Segment::new(&self.path.join("net"), gateway.map_or(ISOLATED_NETWORK, Gateway::network))
     }
 
-    /// How this host connects the nodes; `None` if the lab is isolated, or there is none.
+    /// The gateway between this host and the nodes; `None` if the lab is isolated or does not
+    /// exist.
     pub(crate) fn gateway(&self) -> Result<Option<Gateway>> {
         Ok(self.record()?.and_then(|record| record.gateway).map(Gateway::new))
     }
 
-    /// The cgroup that holds the nodes', from the root of each hierarchy.
+    /// The parent of the nodes' cgroups, relative to the root of each hierarchy.
     pub(crate) fn cgroup(&self) -> String {
         if self.is_default() {
             return "bramble-lab".to_owned();

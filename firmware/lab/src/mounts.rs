@@ -15,7 +15,7 @@ pub(super) fn make_private() -> Result<()> {
     mount(NONE, "/", NONE, private, NONE).context("cannot isolate the node's mounts from the host")
 }
 
-/// A `/proc` of the node's own processes.
+/// Mounts `/proc` for the node's PID namespace.
 pub(super) fn mount_proc() -> Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(Some("proc"), "/proc", Some("proc"), flags, NONE).context("cannot mount /proc")

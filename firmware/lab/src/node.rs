@@ -56,7 +56,7 @@ impl Node {
         self.lab.path().join(self.number.to_string())
     }
 
-    /// Its control group, from the root of each hierarchy.
+    /// The node's cgroup, relative to the root of each hierarchy.
     pub(crate) fn cgroup(&self) -> String {
         format!("/{}/{}", self.lab.cgroup(), self.number)
     }

@@ -19,10 +19,10 @@ use crate::selection::{Origin, SelectError};
 /// A build context, a root file system, and a file outside both that must stay unreachable.
 fn scene() -> TempDir {
     assert!(rustix::process::geteuid().is_root(), "owners need root: run these tests as root");
-    let scene = tempfile::tempdir().expect("a folder");
+    let scene = tempfile::tempdir().expect("a directory");
     let at = |name: &str| scene.path().join(name);
     for folder in ["context/folder/sub", "root/usr/lib", "root/folder/sub"] {
-        fs::create_dir_all(at(folder)).expect("a folder");
+        fs::create_dir_all(at(folder)).expect("a directory");
     }
     for file in
         ["secret", "context/file", "context/folder/a.txt", "context/folder/sub/b", "root/old"]
@@ -72,12 +72,12 @@ fn files_and_directories_go_where_docker_puts_them() {
     let file = fs::metadata(at("new/deep/name")).expect("a file");
     assert_eq!((file.uid(), file.gid(), file.mode() & 0o7777), (7, 8, 0o750));
     assert_eq!(
-        fs::metadata(at("new")).expect("a folder").uid(),
+        fs::metadata(at("new")).expect("a directory").uid(),
         7,
-        "with all that was made for it"
+        "created parents have the same owner"
     );
 
-    copy(&scene, "folder", "/folder", (0, 0)).expect("a folder");
+    copy(&scene, "folder", "/folder", (0, 0)).expect("a directory");
     assert_eq!(
         (text("folder/sub/kept"), text("folder/sub/b")),
         ("kept".into(), "context/folder/sub/b".into())
@@ -85,9 +85,9 @@ fn files_and_directories_go_where_docker_puts_them() {
     assert_eq!(fs::metadata(at("folder/second")).expect("a file").nlink(), 2);
     // A directory replaces a file, and vice versa.
     fs::write(at("old"), "").expect("a file");
-    fs::create_dir_all(scene.path().join("context/swap/old/x")).expect("a folder");
+    fs::create_dir_all(scene.path().join("context/swap/old/x")).expect("a directory");
     fs::write(scene.path().join("context/swap/folder"), "now a file").expect("a file");
-    copy(&scene, "swap", "/", (0, 0)).expect("a folder");
+    copy(&scene, "swap", "/", (0, 0)).expect("a directory");
     assert!(at("old/x").is_dir());
     assert_eq!(text("folder"), "now a file");
 }
@@ -151,7 +151,7 @@ fn copying_to_a_parent_directory_removes_nothing() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_symlink_in_the_context_cannot_reach_host_files() {
     let scene = scene();
-    let context = scene.path().canonicalize().expect("a folder").join("context");
+    let context = scene.path().canonicalize().expect("a directory").join("context");
     symlink("/", context.join("all")).expect("a link");
     symlink("/folder", context.join("inside")).expect("a link");
     let origin = Origin::open(&context, true).expect("a context");

@@ -56,7 +56,7 @@ pub(crate) enum Instruction {
 pub(crate) enum CommandLine {
     /// `["program", "argument"]`
     Exec(Vec<String>),
-    /// Anything else.
+    /// Shell form: any text that is not a JSON array.
     Shell(String),
 }
 

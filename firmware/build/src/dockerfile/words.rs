@@ -1,6 +1,6 @@
 //! Splits lines into keywords, flags and words.
 
-/// The first word in capitals, and what follows.
+/// Returns the first word in upper case, and the rest of the line.
 pub(super) fn split_keyword(line: &str) -> (String, &str) {
     let line = line.trim();
     let (keyword, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
@@ -38,7 +38,7 @@ pub(super) fn quoted(mut rest: &str, escape: char) -> Vec<String> {
     }
 }
 
-/// Bytes of the first word of `text`. Spaces in quotes and escaped ones do not end it.
+/// The length in bytes of the first word of `text`. Quoted and escaped spaces do not end it.
 fn word_length(text: &str, escape: char) -> usize {
     let mut quote = None;
     let mut characters = text.char_indices();

@@ -21,7 +21,7 @@ use crate::{
 
 /// The size up to which mounted files and build contexts are stored with a stack.
 const SOURCE_BYTES: u64 = 1 << 20;
-/// What each file or directory counts beside its content.
+/// The overhead counted for each file or directory, in addition to its content.
 const ENTRY_BYTES: u64 = 512;
 
 /// Remembers the files that are read through it.

@@ -12,9 +12,9 @@ use bramble_api_types::{
 use super::{STACK_LABEL, Stack};
 use crate::{error::ComposeError, files::Files};
 
-/// Bytes in the name of a config.
+/// The length limit of a config name.
 const NAME_BYTES: usize = 64;
-/// Bytes in a config.
+/// The size limit of a config.
 pub const CONFIG_BYTES: usize = 1_000 * 1_024;
 
 /// The mode and owner of a file.
@@ -103,7 +103,7 @@ impl Stack {
     }
 }
 
-/// A name for a file that no config has yet.
+/// Generates an unused config name for a file.
 fn free_name(stack: &str, path: &str, configs: &[DocumentSpec]) -> String {
     let letter = |letter: char| match letter {
         '-' | '_' | '.' => letter,

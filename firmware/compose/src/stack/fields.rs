@@ -46,14 +46,14 @@ fn is_confidential(field: &str, value: &str) -> bool {
     has_password || CONFIDENTIAL.iter().any(|part| name.contains(part))
 }
 
-/// How a value is written.
+/// The display format of a value.
 #[derive(Debug, Clone, Copy)]
 enum Form {
-    /// A mapping field by field, a list with commas, anything else as it is.
+    /// Mappings are flattened, lists are comma-separated, and other values are unchanged.
     Plain,
-    /// Words of a command.
+    /// A command and its arguments.
     Words,
-    /// `NAME=value` each, field by field.
+    /// `NAME=value` entries, with one field per variable.
     Variables,
     /// Nanoseconds.
     Time,
@@ -63,13 +63,13 @@ enum Form {
     Bytes,
     /// An image, with its digest shortened.
     Image,
-    /// Several objects, each in one word.
+    /// A list of objects, each formatted by this function.
     Each(fn(&Value) -> String),
-    /// Follows from other fields.
+    /// Omitted, because it is derived from other fields.
     Left,
 }
 
-/// The API's fields, and what Compose files call them.
+/// Maps API fields to Compose keys.
 const FIELDS: &[(&str, &str, Form)] = &[
     ("Name", "", Form::Left),
     ("Labels", "deploy.labels", Form::Plain),

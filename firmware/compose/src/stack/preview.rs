@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_preview_names_all_that_a_deployment_would_change_and_shows_no_secret() {
+    fn a_preview_lists_every_change_and_shows_no_secret() {
         let stack = Stack {
             name: "shop".to_owned(),
             networks: typed(vec![json!({"Name": "shop_front"}), json!({"Name": "shop_back"})]),

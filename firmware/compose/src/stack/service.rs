@@ -44,7 +44,7 @@ pub(super) fn service<'a>(
         None => return Err(ComposeError::at(&place, "no image is set: add `image` or `build`")),
     };
     warnings.extend(ignored_values(service).map(|what| format!("services.{name}: {what}")));
-    // Others start when it has completed, so it is a job.
+    // A service whose completion others wait for becomes a job.
     let is_awaited = relations.awaited.contains(name);
     let deploy = &service["deploy"];
     let mut labels = service_labels(stack, name, service, warnings);
@@ -223,7 +223,7 @@ fn restart_policy(service: &Value) -> Result<Option<RestartPolicy>, String> {
     Ok(Some(RestartPolicy { condition, max_attempts, ..Default::default() }))
 }
 
-/// Translates the words of `restart` into Swarm's.
+/// Translates a `restart` value to a Swarm restart condition.
 fn restart_condition(word: &str) -> String {
     match word {
         "always" | "unless-stopped" => "any",

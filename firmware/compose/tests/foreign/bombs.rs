@@ -9,9 +9,9 @@ use crate::{deploy, worked};
 const LONGER: u32 = 50;
 const MEMORY: u64 = 32 << 20;
 
-/// The most memory that this process has ever had, in bytes.
+/// This process's peak memory usage in bytes.
 fn peak() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").expect("the kernel tells it");
+    let status = fs::read_to_string("/proc/self/status").expect("procfs is readable");
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a line");
     let kilobytes: u64 = line.trim().trim_end_matches(" kB").parse().expect("a number");
     kilobytes << 10

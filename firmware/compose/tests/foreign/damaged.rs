@@ -83,7 +83,7 @@ impl Dice {
     }
 }
 
-/// Cuts, doubles, moves and adds some bytes.
+/// Randomly deletes, duplicates, moves and inserts bytes.
 fn damage(mut text: Vec<u8>, dice: &mut Dice) -> Vec<u8> {
     for _ in 0..=dice.below(6) {
         let from = dice.below(text.len());
@@ -113,7 +113,7 @@ fn a_mutated_file_is_parsed_or_rejected() {
         (number("BRAMBLE_COMPOSE_DAMAGED", 1_000), number("BRAMBLE_COMPOSE_SEED", 1));
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/files");
     let mut files: Vec<_> = fs::read_dir(folder)
-        .expect("the folder is there")
+        .expect("the directory exists")
         .map(|entry| entry.expect("an entry").path())
         .filter(|path| path.extension().is_some_and(|it| it == "yaml"))
         .collect();
@@ -130,8 +130,5 @@ fn a_mutated_file_is_parsed_or_rejected() {
         let took = worked() - began;
         assert!(took < TIME, "seed {seed} took {took:?}:\n{}", String::from_utf8_lossy(&text));
     }
-    assert!(
-        understood > 0,
-        "none of {count} is understood: the damage is too great to show anything"
-    );
+    assert!(understood > 0, "none of {count} files parsed: the mutations are too destructive");
 }

@@ -1,6 +1,6 @@
 //! Compose files are untrusted: any input must be parsed or rejected in bounded time and memory.
 
-#![expect(clippy::tests_outside_test_module, reason = "this whole program is tests")]
+#![expect(clippy::tests_outside_test_module, reason = "this is a test binary")]
 
 mod bombs;
 mod damaged;
@@ -23,7 +23,8 @@ impl Files for Folder {
     }
 }
 
-/// Deploys a file beside others; an error is as good as a stack.
+/// Translates a Compose file, with `others` in its directory. Returns the number of services, or an
+/// error, which is also an acceptable outcome.
 fn deploy(text: &[u8], others: &[(&str, &[u8])]) -> Result<usize, String> {
     let all = others.iter().copied().chain([("compose.yaml", text)]);
     let all = all.map(|(name, text)| (PathBuf::from("/lab").join(name), text.to_vec()));
@@ -42,7 +43,7 @@ fn deploy(text: &[u8], others: &[(&str, &[u8])]) -> Result<usize, String> {
 
 /// This thread's CPU time, which is independent of machine load.
 fn worked() -> Duration {
-    let text = fs::read_to_string("/proc/thread-self/schedstat").expect("the kernel counts it");
+    let text = fs::read_to_string("/proc/thread-self/schedstat").expect("procfs is readable");
     let time = text.split(' ').next().and_then(|time| time.parse().ok());
     Duration::from_nanos(time.expect("nanoseconds"))
 }

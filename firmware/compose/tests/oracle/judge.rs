@@ -40,7 +40,7 @@ fn ours(files: &[PathBuf]) -> Result<Value, String> {
     let names = files.iter().map(|file| PathBuf::from(file.file_name().expect("a name")));
     let request = Request {
         files: names.collect(),
-        folder: files[0].parent().expect("a folder").to_owned(),
+        folder: files[0].parent().expect("a directory").to_owned(),
         environment: Environment::new(),
         keeps_paths: true,
         ..Request::default()
@@ -48,7 +48,7 @@ fn ours(files: &[PathBuf]) -> Result<Value, String> {
     load(&request, &Disk).map(|model| model.json).map_err(|error| error.to_string())
 }
 
-/// The places where two values differ.
+/// Collects the key paths at which two values differ.
 pub(crate) fn differences(place: &str, ours: &Value, theirs: &Value, found: &mut Vec<String>) {
     match (ours, theirs) {
         (Value::Object(one), Value::Object(other)) => {
@@ -83,7 +83,7 @@ fn compare(files: &[PathBuf]) -> Option<Vec<String>> {
             differences(&name, &ours, &theirs, &mut found);
             Some(found)
         }
-        // Docker Compose wants `user: "1000"`, for one, and we take a number, too.
+        // Bramble is more lenient: for example, it accepts a number for `user`.
         (_, None) => None,
         (Err(error), Some(_)) => Some(vec![format!("{name}: {error}")]),
     }
@@ -102,7 +102,7 @@ fn judge(folder: &Path, seeds: &[u64], found: &mut Vec<String>) {
     };
     let first = seeds[0];
     let mut files = vec![write(format!("seed-{first}.yaml"), seeds)];
-    // Every other one has a second file that changes the first.
+    // Every second batch has an override file.
     if first / TOGETHER as u64 % 2 == 1 {
         let others: Vec<u64> = seeds.iter().map(|seed| seed + 500_000).collect();
         files.push(write(format!("more-{first}.yaml"), &others));
@@ -116,7 +116,7 @@ fn judge(folder: &Path, seeds: &[u64], found: &mut Vec<String>) {
         None => {}
         Some(differences) if differences.is_empty() => {}
         Some(differences) => {
-            let texts = files.iter().map(|file| fs::read_to_string(file).expect("it is there"));
+            let texts = files.iter().map(|file| fs::read_to_string(file).expect("it exists"));
             let texts = texts.collect::<Vec<_>>().join("---\n");
             found.push(format!("{}\n{texts}", differences.join("\n")));
         }
@@ -130,7 +130,7 @@ fn generated_files_match_docker_compose() {
         env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
     };
     let (count, first) = (number("BRAMBLE_COMPOSE_FILES", 40), number("BRAMBLE_COMPOSE_SEED", 0));
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let seeds: Vec<u64> = (first..first + count).collect();
     let mut found = Vec::new();
     for seeds in seeds.chunks(TOGETHER) {
@@ -139,10 +139,10 @@ fn generated_files_match_docker_compose() {
     assert!(found.is_empty(), "{} of {count}:\n{}", found.len(), found.join("\n"));
 }
 
-/// Those of [docker/awesome-compose](https://github.com/docker/awesome-compose).
+/// The Compose files of [docker/awesome-compose](https://github.com/docker/awesome-compose).
 pub(crate) fn people_use() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/files");
-    let files = fs::read_dir(folder).expect("the folder is there");
+    let files = fs::read_dir(folder).expect("the directory exists");
     let files = files.map(|entry| entry.expect("an entry").path());
     files.filter(|path| path.extension().is_some_and(|extension| extension == "yaml")).collect()
 }

@@ -177,7 +177,7 @@ impl Dice {
     }
 }
 
-/// A file with a service for each seed; the same for the same seeds.
+/// Deterministically generates a file with one service per seed.
 pub(crate) fn file(seeds: &[u64]) -> String {
     let dice = |seed: u64| Dice(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
     let mut text = String::new();

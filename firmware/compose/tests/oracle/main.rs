@@ -1,7 +1,7 @@
 //! Tests with Docker Compose as the oracle. `BRAMBLE_DOCKER_COMPOSE` is its path; `tests/run`
 //! fetches it.
 
-#![expect(clippy::tests_outside_test_module, reason = "this whole program is tests")]
+#![expect(clippy::tests_outside_test_module, reason = "this is a test binary")]
 
 mod judge;
 mod keys;

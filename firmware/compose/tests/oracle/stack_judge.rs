@@ -38,11 +38,11 @@ impl Files for Anything {
     }
 }
 
-/// The objects that a file makes in a cluster.
+/// The cluster objects that a file translates to.
 fn ours(file: &Path) -> Result<Value, String> {
     let request = Request {
         files: vec![file.to_owned()],
-        folder: file.parent().expect("a folder").to_owned(),
+        folder: file.parent().expect("a directory").to_owned(),
         name: "shop".to_owned(),
         environment: Environment::from([("HOME".to_owned(), HOME.to_owned())]),
         ..Request::default()
@@ -81,7 +81,7 @@ fn compare(file: &Path, folder: &Path) -> Option<Vec<String>> {
 
 #[test]
 fn accepted_files_match_docker_stack() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let count = env::var("BRAMBLE_COMPOSE_FILES").ok().and_then(|text| text.parse().ok());
     let mut files: Vec<PathBuf> = people_use();
     for seed in 0..count.unwrap_or(40) {
@@ -90,7 +90,7 @@ fn accepted_files_match_docker_stack() {
         files.push(path);
     }
     let judged: Vec<_> = files.iter().filter_map(|file| compare(file, folder.path())).collect();
-    assert!(judged.len() > 30, "it takes {} files alone", judged.len());
+    assert!(judged.len() > 30, "only {} files were accepted", judged.len());
     let found = judged.concat();
     assert!(found.is_empty(), "{}", found.join("\n"));
 }

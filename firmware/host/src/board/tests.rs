@@ -4,10 +4,10 @@ use super::*;
 
 /// Creates a fixture tree from relative paths and their content.
 pub(crate) fn machine(files: &[(&str, &str)]) -> (tempfile::TempDir, Sources) {
-    let root = tempfile::tempdir().expect("a folder");
+    let root = tempfile::tempdir().expect("a directory");
     for (path, content) in files {
         let path = root.path().join(path);
-        fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+        fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
         fs::write(path, content).expect("a file");
     }
     let sources = Sources { proc: root.path().join("proc"), sys: root.path().join("sys") };

@@ -38,7 +38,7 @@ pub struct Report {
     pub kernel_ms: u64,
     /// Health warnings for the administrator.
     pub problems: Vec<String>,
-    /// The slot that this system was started from, where one is known.
+    /// The A/B slot that booted, if known.
     pub slot: Option<Slot>,
     /// The card's device.
     pub disk: Option<PathBuf>,
@@ -114,7 +114,7 @@ mod tests {
     fn a_saved_report_is_read_back() {
         let folder = tempfile::tempdir().unwrap();
         let run_dir = folder.path().join("bramble");
-        assert_eq!(Report::load(&run_dir).unwrap(), None, "a machine has none");
+        assert_eq!(Report::load(&run_dir).unwrap(), None, "a Linux host has no report");
         let phase = Phase {
             name: "data".to_owned(),
             started_ms: 120,

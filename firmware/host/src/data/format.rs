@@ -77,7 +77,7 @@ pub(super) fn unpack(template: &Path) -> io::Result<impl Read> {
     Ok(GzDecoder::new(File::open(template)?).take(BYTES_MAX))
 }
 
-/// The next mebibyte, or what is left.
+/// Reads up to one mebibyte.
 pub(super) fn chunk(content: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(CHUNK);
     content.take(CHUNK as u64).read_to_end(&mut bytes)?;

@@ -2,9 +2,9 @@
 
 use crate::disk::Extent;
 
-/// Bytes of the sector.
+/// The sector size.
 pub(super) const BYTES: usize = 512;
-/// Where the first entry is.
+/// The offset of the first partition entry.
 const ENTRIES: usize = 446;
 const ENTRY_BYTES: usize = 16;
 /// The entry of the data partition, counted from zero.
@@ -17,7 +17,7 @@ const BEYOND: [u8; 3] = [0xfe, 0xff, 0xff];
 const ALIGNMENT: u64 = 2048;
 /// The size of the template file system.
 pub(super) const SECTORS_MIN: u64 = 64 * 2048;
-/// The table has 32 bits for a number of sectors.
+/// An MBR stores sector counts in 32 bits.
 const SECTORS_MAX: u64 = u32::MAX as u64;
 
 /// A sector with a partition table, as it was read.
@@ -29,15 +29,15 @@ pub(super) struct Table {
 /// The planned change to the data partition's entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Placement {
-    /// It needs no change.
+    /// The entry needs no change.
     Keep(Extent),
-    /// It is extended, keeping its content.
+    /// The partition is extended, keeping its content.
     Grow(Extent),
-    /// It is missing, and belongs here.
+    /// The partition is missing, and is created with this extent.
     Create(Extent),
-    /// It cannot be used. Replacing it would give up its data.
+    /// The entry is invalid. Replacing it would discard the partition's data.
     Invalid { reason: String, replacement: Extent },
-    /// There is no space for it.
+    /// The disk has no space for the partition.
     Impossible(String),
 }
 
@@ -52,7 +52,7 @@ impl Table {
         (is_signed && is_table && has_card).then_some(table)
     }
 
-    /// The sector, to be written.
+    /// The encoded sector.
     pub(super) fn sector(&self) -> &[u8; BYTES] {
         &self.sector
     }

@@ -1,6 +1,6 @@
 //! Parses the ext4 superblock.
 
-/// Where it is on the partition.
+/// The superblock's offset in the partition.
 pub(super) const OFFSET: u64 = 1024;
 pub(super) const BYTES: usize = 1024;
 const MAGIC: u16 = 0xef53;
@@ -17,7 +17,7 @@ const PROJECT_QUOTAS: u32 = 0x2100;
 pub(crate) struct Superblock {
     pub(super) block_bytes: u64,
     pub(super) blocks: u64,
-    /// Whether the kernel found an error while it was mounted, now or before.
+    /// Whether the kernel has recorded an error during this or an earlier mount.
     pub(super) has_errors: bool,
     pub(crate) has_quotas: bool,
 }
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn it_grows_to_the_whole_partition_and_then_no_more() {
+    fn growth_stops_at_the_partition_size() {
         let small = Superblock::parse(&ext4(16_384, 1)).unwrap();
         assert_eq!(small.growth(64 << 20), None);
         assert_eq!(small.growth((64 << 20) + 4096), None);

@@ -14,7 +14,7 @@ const VOLUME: u64 = 34 << 20;
 /// Creates a volume with these files, using dosfstools and mtools.
 fn volume(files: &[(&str, &[u8])]) -> tempfile::NamedTempFile {
     let image = tempfile::NamedTempFile::new().expect("a file");
-    image.as_file().set_len(VOLUME).expect("it has room");
+    image.as_file().set_len(VOLUME).expect("there is space");
     run(Command::new("mkfs.fat").args(["-F", "32", "-n", "BRAMBLE"]).arg(image.path()));
     for (name, content) in files {
         let mut source = tempfile::NamedTempFile::new().expect("a file");
@@ -28,7 +28,7 @@ fn volume(files: &[(&str, &[u8])]) -> tempfile::NamedTempFile {
 }
 
 fn run(command: &mut Command) {
-    let output = command.output().expect("dosfstools and mtools are there");
+    let output = command.output().expect("dosfstools and mtools are installed");
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{command:?}: {errors}");
 }
@@ -44,7 +44,7 @@ fn read_by_mtools(image: &tempfile::NamedTempFile, name: &str) -> Vec<u8> {
         .arg(image.path())
         .arg(format!("::{name}"))
         .output()
-        .expect("mtools are there");
+        .expect("mtools is installed");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     output.stdout
 }
@@ -67,13 +67,13 @@ fn a_padded_file_is_overwritten_in_place() {
     let whole_before = std::fs::read(image.path()).expect("it is read");
     let mut disk = open(&image);
     let mut volume = Volume::open(&mut disk, 0, VOLUME).expect("a volume");
-    let entry = volume.find("bramble.toml").expect("it is there");
-    assert_eq!(volume.find("BRAMBLE.Toml").expect("it is there").at, entry.at);
+    let entry = volume.find("bramble.toml").expect("it exists");
+    assert_eq!(volume.find("BRAMBLE.Toml").expect("it exists").at, entry.at);
     assert_eq!(volume.read(&entry).expect("it is read"), before);
     let text = "[board]\nhostname = \"pi-1\"\n".repeat(100);
     volume.replace(&entry, text.as_bytes()).expect("it is written");
     assert_eq!(read_by_mtools(&image, "bramble.toml"), padded(&text, 16 << 10));
-    assert_eq!(volume.find("bramble.toml").expect("it is there"), entry);
+    assert_eq!(volume.find("bramble.toml").expect("it exists"), entry);
     is_clean(&image);
     // Only sectors of the file differ.
     let whole_after = std::fs::read(image.path()).expect("it is read");
@@ -94,14 +94,14 @@ fn a_file_grows_within_its_last_cluster_and_beyond() {
     let mut volume = Volume::open(&mut disk, 0, VOLUME).expect("a volume");
     for length in [20, 512, 513, 5_000, 100, 70_000] {
         let text = "#".repeat(length);
-        let entry = volume.find("bramble.toml").expect("it is there");
+        let entry = volume.find("bramble.toml").expect("it exists");
         let longest = length.max(entry.size as usize);
         volume.replace(&entry, text.as_bytes()).expect("it is written");
         assert_eq!(read_by_mtools(&image, "bramble.toml"), padded(&text, longest));
         assert_eq!(read_by_mtools(&image, "other"), [7; 5_000]);
         is_clean(&image);
     }
-    let entry = volume.find("bramble.toml").expect("it is there");
+    let entry = volume.find("bramble.toml").expect("it exists");
     let error = volume.replace(&entry, &[b'#'; (1 << 20) + 1]).expect_err("it is too large");
     assert!(matches!(error, Fat32Error::TooLarge(_)), "{error}");
 }
@@ -112,7 +112,7 @@ fn an_empty_file_gets_its_first_cluster() {
     let image = volume(&[("bramble.toml", b"")]);
     let mut disk = open(&image);
     let mut volume = Volume::open(&mut disk, 0, VOLUME).expect("a volume");
-    let entry = volume.find("bramble.toml").expect("it is there");
+    let entry = volume.find("bramble.toml").expect("it exists");
     assert_eq!(volume.read(&entry).expect("it is read"), b"");
     volume.replace(&entry, b"[board]\n").expect("it is written");
     assert_eq!(read_by_mtools(&image, "bramble.toml"), b"[board]\n");
@@ -132,7 +132,7 @@ fn a_write_to_a_full_volume_fails_and_changes_nothing() {
         let at = volume.table_at + table * volume.table_bytes + 8;
         image.as_file().write_all_at(&ends, at).expect("it is written");
     }
-    let entry = volume.find("bramble.toml").expect("it is there");
+    let entry = volume.find("bramble.toml").expect("it exists");
     let error = volume.replace(&entry, &[b'#'; 5_000]).expect_err("it is full");
     assert!(matches!(error, Fat32Error::Full), "{error}");
     assert_eq!(read_by_mtools(&image, "bramble.toml"), b"[board]\n");
@@ -144,14 +144,14 @@ fn a_foreign_volume_is_rejected_with_an_explanation() {
     let image = volume(&[("bramble.txt", b"")]);
     let mut disk = open(&image);
     let error = Volume::open(&mut disk, 0, VOLUME).expect("a volume").find("bramble.toml");
-    let error = error.expect_err("it is not there").to_string();
+    let error = error.expect_err("it does not exist").to_string();
     assert!(error.contains("is this a Bramble card?"), "{error}");
-    let error = Volume::open(&mut disk, 0, VOLUME / 2).expect_err("it is cut").to_string();
+    let error = Volume::open(&mut disk, 0, VOLUME / 2).expect_err("it is truncated").to_string();
     assert!(error.contains("corrupt"), "{error}");
     run(Command::new("mkfs.fat").args(["-F", "16"]).arg(image.path()));
     let error = Volume::open(&mut disk, 0, VOLUME).expect_err("it is FAT16").to_string();
     assert!(error.contains("FAT12 and FAT16 are not supported"), "{error}");
-    image.as_file().set_len(100).expect("it is cut");
+    image.as_file().set_len(100).expect("it is truncated");
     assert!(matches!(Volume::open(&mut disk, 0, 100), Err(Fat32Error::Read { .. })));
 }
 
@@ -162,13 +162,13 @@ fn a_single_sector_file_is_located() {
     let image = volume(&[("autoboot.txt", &content), ("longer", &[7; 513]), ("empty", b"")]);
     let mut disk = open(&image);
     let mut volume = Volume::open(&mut disk, 0, VOLUME).expect("a volume");
-    let entry = volume.find("autoboot.txt").expect("it is there");
+    let entry = volume.find("autoboot.txt").expect("it exists");
     let sector = volume.only_sector(&entry).expect("it has one");
     let mut found = [0; 512];
     image.as_file().read_exact_at(&mut found, sector * SECTOR).expect("it is read");
     assert_eq!(found[..], content);
     for (name, size) in [("longer", "513"), ("empty", "0")] {
-        let entry = volume.find(name).expect("it is there");
+        let entry = volume.find(name).expect("it exists");
         let error = volume.only_sector(&entry).expect_err("it is not one sector").to_string();
         assert_eq!(error, format!("{name} has {size} bytes: expected 512"));
     }
@@ -182,7 +182,7 @@ fn a_cyclic_chain_is_detected() {
     let image = volume(&[("bramble.toml", &[b'#'; 5_000])]);
     let mut disk = open(&image);
     let mut volume = Volume::open(&mut disk, 0, VOLUME).expect("a volume");
-    let entry = volume.find("bramble.toml").expect("it is there");
+    let entry = volume.find("bramble.toml").expect("it exists");
     volume.set_next(entry.first, entry.first).expect("it is written");
     assert!(matches!(volume.read(&entry), Err(Fat32Error::Damaged(_))));
     volume.set_next(volume.root, volume.root).expect("it is written");
@@ -200,7 +200,7 @@ fn walk(bytes: &[u8]) {
     let mut file = tempfile::tempfile().expect("a file");
     file.write_all(bytes).expect("it is written");
     file.seek(SeekFrom::Start(0)).expect("it is rewound");
-    file.set_len(VOLUME).expect("it has room");
+    file.set_len(VOLUME).expect("there is space");
     let mut disk = Disk::cached(file.try_clone().expect("a file")).expect("a disk");
     let Ok(mut volume) = Volume::open(&mut disk, 0, VOLUME) else { return };
     if let Ok(entry) = volume.find("bramble.toml") {
@@ -208,10 +208,7 @@ fn walk(bytes: &[u8]) {
         let sector = volume.only_sector(&entry).unwrap_or(0);
         assert!((sector + 1) * SECTOR <= VOLUME, "it lies beyond the volume");
         let _ = volume.replace(&entry, &[b'#'; 3_000]);
-        assert!(
-            file.metadata().expect("it is there").len() <= VOLUME,
-            "it wrote beyond the volume"
-        );
+        assert!(file.metadata().expect("it exists").len() <= VOLUME, "it wrote beyond the volume");
     }
 }
 

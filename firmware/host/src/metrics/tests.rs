@@ -31,7 +31,7 @@ fn the_kernels_units_become_seconds_and_bytes() {
     let times = processors::times(stat);
     let idle = [("cpu", "0"), ("mode", "idle")];
     assert_eq!(value(&times, "node_cpu_seconds_total", &idle), Some(8.0));
-    assert_eq!(times[0].samples.len(), 8, "the first line is of all together");
+    assert_eq!(times[0].samples.len(), 8, "the aggregate line is skipped");
     assert_eq!(value(&times, "node_boot_time_seconds", &[]), Some(1_767_225_600.0));
     let text =
         "some avg10=0.00 avg60=0.00 avg300=0.00 total=2500000\nfull avg10=0.00 total=500000\n";
@@ -60,7 +60,7 @@ fn disks_are_reported_without_their_partitions() {
 
 #[test]
 fn an_appliance_reports_its_data_partition_as_the_root() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let place = folder.path().to_string_lossy().into_owned();
     let mounts = format!(
         "none / rootfs rw 0 0\n/dev/mmcblk0p4 {place} ext4 rw 0 0\nnas:/films /films nfs rw 0 0\n"
@@ -70,14 +70,14 @@ fn an_appliance_reports_its_data_partition_as_the_root() {
         let labels = [("mountpoint", place), ("fstype", "ext4"), ("device", "/dev/mmcblk0p4")];
         assert!(value(&found, "node_filesystem_avail_bytes", &labels).is_some(), "{place}");
     }
-    assert_eq!(found[0].samples.len(), 3, "no share is asked for its room");
+    assert_eq!(found[0].samples.len(), 3, "network mounts are skipped");
 }
 
 #[test]
 fn both_directions_are_counted_and_invalid_values_skipped() {
     let text = "Inter-| Receive\n face |bytes\n  eth0: 10 2 3 4 0 0 0 0 50 6 7 8 0 0 0 0\n lo: 1\n brv-1: 1 2\n";
     let found = interfaces::traffic(text, "brv-");
-    assert_eq!(found[0].samples.len(), 2, "a container has numbers of its own");
+    assert_eq!(found[0].samples.len(), 2, "container interfaces are skipped");
     let device = [("device", "eth0")];
     assert_eq!(value(&found, "node_network_receive_bytes_total", &device), Some(10.0));
     assert_eq!(value(&found, "node_network_transmit_drop_total", &device), Some(8.0));

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_match_as_the_shells_do() {
+    fn patterns_match_like_shell_globs() {
         let smsc = "usb:v0424pEC00d*dc*dsc*dp*ic*isc*ip*in*";
         assert!(matches(smsc, "usb:v0424pEC00d0200dcFFdsc00dp01icFFisc00ipFFin00"));
         assert!(!matches(smsc, "usb:v0424p7800d0300dcFFdsc00dpFFicFFisc00ipFFin00"));
@@ -171,7 +171,7 @@ mod tests {
         }
 
         #[test]
-        fn a_text_with_a_star_before_and_after_is_found(head in "[ab]{0,9}", tail in "[ab]{0,9}") {
+        fn surrounding_wildcards_match_a_substring(head in "[ab]{0,9}", tail in "[ab]{0,9}") {
             let found = matches("*needle*", &format!("{head}needle{tail}"));
             prop_assert!(found);
         }

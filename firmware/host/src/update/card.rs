@@ -17,9 +17,9 @@ use crate::{
 
 /// The single-sector file that selects the boot slot.
 const AUTOBOOT: &str = "autoboot.txt";
-/// Where the partition table's four entries begin, in the first sector.
+/// The offset of the four partition entries in the first sector.
 const TABLE: usize = 446;
-/// Bytes of an entry.
+/// The size of a partition entry.
 const ENTRY: usize = 16;
 /// The type of a FAT32 partition, the only one that every Pi's firmware boots from.
 const FAT32: u8 = 0x0c;
@@ -39,7 +39,7 @@ pub enum CardError {
     /// The disk does not have Bramble's layout.
     #[error("this is not a Bramble card: {0}")]
     NotACard(&'static str),
-    /// `autoboot.txt` cannot be found on it.
+    /// The disk has no usable `autoboot.txt`.
     #[error("cannot access autoboot.txt on the card's first partition: flash the card again")]
     FindAutoboot(#[source] Fat32Error),
     /// `autoboot.txt` is invalid.
@@ -61,7 +61,7 @@ impl std::fmt::Debug for Card {
     }
 }
 
-/// Where a partition lies, in bytes.
+/// A partition's offset and length in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Extent {
     pub(super) start: u64,
@@ -143,7 +143,7 @@ impl Card {
         self.write_sector(ATTEMPTS_SECTOR, &bytes)
     }
 
-    /// How many bytes a slot has.
+    /// The size of a slot in bytes.
     pub fn slot_bytes(&self, slot: Slot) -> u64 {
         self.extent(slot).bytes
     }
@@ -165,7 +165,7 @@ impl Card {
         Ok(bytes)
     }
 
-    /// Writes a sector and waits until it is on the medium.
+    /// Writes and flushes a sector.
     pub(super) fn write_sector(&mut self, sector: u64, bytes: &[u8; 512]) -> Result<(), CardError> {
         let written = self.medium.write(sector * SECTOR, bytes);
         written.and_then(|()| self.medium.sync()).map_err(CardError::Write)

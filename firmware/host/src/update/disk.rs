@@ -31,7 +31,7 @@ impl Disk {
     /// Opens a disk for reading and writing.
     ///
     /// # Errors
-    /// If it is not there, or may not be written.
+    /// If the disk does not exist or is not writable.
     pub fn open(path: &Path) -> io::Result<Self> {
         let cached = OpenOptions::new().read(true).write(true).open(path)?;
         let flags = i32::try_from(OFlags::DIRECT.bits()).map_err(io::Error::other)?;

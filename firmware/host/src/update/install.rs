@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{board::Sources, slot::Slot};
 
-/// Bytes that are written and read back at a time.
+/// The chunk size for writing and verification.
 const PIECE: usize = 1 << 20;
 
 /// The running OS.
@@ -23,7 +23,7 @@ const PIECE: usize = 1 << 20;
 pub struct RunningSystem {
     /// Its slot, if known.
     pub slot: Option<Slot>,
-    /// The boards it is for, see [`Header::board`].
+    /// The board family, see [`Header::board`].
     pub board: String,
     /// Its version.
     pub version: Version,
@@ -54,7 +54,7 @@ pub enum InstallError {
     /// A trial boot is in progress.
     #[error("slot {0} is in a trial boot: wait until it is committed, or reboot to roll back")]
     Trial(Slot),
-    /// It is for other boards.
+    /// The update is for another board family.
     #[error("the update is for {update}, but this node is {board}")]
     OtherBoard {
         /// The update's board family.
@@ -62,7 +62,7 @@ pub enum InstallError {
         /// This node's board family.
         board: String,
     },
-    /// It is older than the running OS.
+    /// The update is older than the running OS.
     #[error(
         "the update is older than the running OS: version {update} ({update_counter}), running \
          {running} ({running_counter}); downgrades are not allowed"
@@ -215,7 +215,7 @@ fn write(
     Ok(written)
 }
 
-/// The digest of a slot's first bytes, as the disk has them.
+/// The digest of a slot's first bytes, read back from the disk.
 fn digest(
     card: &mut Card,
     slot: Slot,

@@ -21,10 +21,10 @@ const BYTES_MAX: u64 = 64 << 10;
 /// The ledger could not be saved.
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {
-    /// It cannot be written.
+    /// The file cannot be written.
     #[error("cannot write {}", .0.display())]
     Write(PathBuf, #[source] io::Error),
-    /// It cannot be serialized.
+    /// The ledger cannot be serialized.
     #[error("failed to encode the update history")]
     Encode(#[source] serde_json::Error),
 }
@@ -54,14 +54,14 @@ pub struct Staged {
     pub slot: Slot,
 }
 
-/// A trial.
+/// A trial boot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trial {
     /// The update on trial.
     pub staged: Staged,
     /// When the reboot was requested, in milliseconds since the Unix epoch.
     pub at: u64,
-    /// How often the daemon has started in it.
+    /// The number of daemon starts during the trial.
     pub starts: u32,
 }
 

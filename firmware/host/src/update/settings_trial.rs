@@ -17,13 +17,13 @@ const RECORD_SECTOR: u64 = ATTEMPTS_SECTOR - 1;
 const MAGIC: &[u8; 8] = b"BRMSET1\n";
 /// A power cut also fails a trial, so the same settings get more than one.
 const ATTEMPTS_MAX: u8 = 3;
-/// Bytes that are copied at a time.
+/// The chunk size for copying a slot.
 const CHUNK: usize = 1 << 20;
 
 /// How the running slot relates to the requested settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SettingsState {
-    /// The running slot has them.
+    /// The running slot has the requested settings.
     Applied,
     /// They need a trial: call [`begin_settings_trial`].
     Changed,

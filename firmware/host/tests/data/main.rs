@@ -2,7 +2,7 @@
 //!
 //! Needs root, `losetup`, e2fsprogs, `mkfs.fat` and `mcopy`.
 
-#![expect(clippy::tests_outside_test_module, reason = "this file is nothing but tests")]
+#![expect(clippy::tests_outside_test_module, reason = "this is a test binary")]
 
 mod preservation;
 
@@ -37,7 +37,7 @@ struct Card {
 }
 
 impl Card {
-    /// A card of so many mebibytes whose table has a data partition, or no fourth entry.
+    /// Creates a card of the given size, with a data partition unless `data_mebibytes` is `None`.
     fn new(mebibytes: u64, data_mebibytes: Option<u64>) -> Self {
         assert!(rustix::process::geteuid().is_root(), "loop devices need root: run this as root");
         let root = tempfile::tempdir().unwrap();
@@ -55,7 +55,7 @@ impl Card {
                 .chain(["-L", "BRAMBLE-DATA", "-E", options, template.to_str().unwrap()])
                 .collect::<Vec<_>>(),
         );
-        made.expect("mke2fs is there");
+        made.expect("mke2fs is installed");
         let packed = File::create(root.path().join("data.ext4.gz")).unwrap();
         let mut encoder = GzEncoder::new(packed, Compression::fast());
         std::io::copy(&mut File::open(&template).unwrap(), &mut encoder).unwrap();
@@ -273,7 +273,7 @@ fn a_file_system_with_the_error_flag_is_repaired() {
     card.unmount();
 }
 
-/// Whether this kernel has quotas or not.
+/// This holds whether or not the kernel supports quotas.
 #[test]
 fn a_file_system_with_quotas_is_never_taken_for_a_damaged_one() {
     let card = Card::new(200, Some(64));

@@ -44,5 +44,5 @@ fn a_rollback_is_recorded_with_its_reason() {
     let failure = ledger.failure.clone().unwrap();
     assert!(failure.reason.contains("fell back to slot a"), "{}", failure.reason);
     assert_eq!((ledger.trial.clone(), ledger.staged.clone(), ledger.counter), (None, None, 5));
-    assert!(!ledger.started(Slot::A, true, 10), "told once");
+    assert!(!ledger.started(Slot::A, true, 10), "reported once");
 }
