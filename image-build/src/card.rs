@@ -10,9 +10,8 @@ use anyhow::{Context, Result};
 
 use crate::progress::Progress;
 
-/// Bytes of a sector.
+/// The sector size in bytes.
 pub(crate) const SECTOR: usize = 512;
-/// Bytes of a mebibyte.
 pub(crate) const MEBIBYTE: usize = 1 << 20;
 /// The MBR disk signature, which is the same on every card.
 const DISK_ID: u32 = 0xb4a4_b1e0;
@@ -37,7 +36,7 @@ pub(crate) struct Card {
     pub(crate) data: Vec<u8>,
 }
 
-/// A partition, and the sector that it begins at.
+/// A partition and its first sector.
 struct Partition<'a> {
     start: u64,
     kind: u8,
@@ -45,14 +44,14 @@ struct Partition<'a> {
 }
 
 impl Partition<'_> {
-    /// Where it begins, in bytes.
+    /// The partition's offset in bytes.
     fn offset(&self) -> u64 {
         self.start * SECTOR as u64
     }
 }
 
 impl Card {
-    /// The partitions with the sector that each begins at, and the card's size in sectors.
+    /// Lays out the partitions. Also returns the image's size in sectors.
     fn laid_out(&self) -> (Vec<Partition<'_>>, u64) {
         let parts: [(u8, &[u8]); 4] = [
             (FAT32, &self.boot),
@@ -69,7 +68,7 @@ impl Card {
         (laid_out, next)
     }
 
-    /// How many bytes the card's image has.
+    /// The image's size in bytes.
     pub(crate) fn size(&self) -> u64 {
         self.laid_out().1 * SECTOR as u64
     }

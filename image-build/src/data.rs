@@ -1,4 +1,4 @@
-//! The data partition as a new card has it: an empty ext4 that can grow to 256 GiB while mounted.
+//! The initial data partition: an empty ext4 file system that can grow online to 256 GiB.
 
 use std::{
     fs::{self, File},

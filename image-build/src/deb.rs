@@ -104,7 +104,7 @@ impl Tree {
     }
 }
 
-/// A path as archives write it, without the `./` or `/` before it.
+/// Strips the leading `./` or `/` from an archive path.
 fn plain(path: &str) -> String {
     path.trim_start_matches("./").trim_start_matches('/').trim_end_matches('/').to_owned()
 }

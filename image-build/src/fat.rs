@@ -13,7 +13,7 @@ const ENTRY_BYTES: usize = 32;
 /// Sectors before the first table; the boot sector's copy is at 6.
 const RESERVED: usize = 32;
 const TABLES: usize = 2;
-/// With fewer clusters it would be taken for FAT16.
+/// A volume with fewer clusters would be detected as FAT16.
 const CLUSTERS_MIN: usize = 65_525;
 const END_OF_CHAIN: u32 = 0x0fff_ffff;
 const FREE: u32 = 0;
@@ -65,12 +65,12 @@ impl Volume {
         Self { label: label.to_owned(), id, size: self.size, files: self.files.clone() }
     }
 
-    /// The file system's bytes, the files at its beginning.
+    /// Builds the file system with the files at its start.
     pub(crate) fn bytes(&self) -> Result<Vec<u8>> {
         Writer::new(self, 0)?.write()
     }
 
-    /// The file system's bytes, the files at its end: near to those of a volume that follows it.
+    /// Builds the file system with the files at its end, close to those of the next volume.
     pub(crate) fn bytes_at_end(&self) -> Result<Vec<u8>> {
         let mut trial = Writer::new(self, 0)?;
         trial.fill()?;
@@ -100,7 +100,7 @@ impl Geometry {
         self.cluster_sectors * SECTOR
     }
 
-    /// Where a cluster begins, in bytes.
+    /// A cluster's offset in bytes.
     fn offset(&self, cluster: u32) -> usize {
         (self.reserved + TABLES * self.table_sectors) * SECTOR
             + (cluster - FIRST_CLUSTER) as usize * self.cluster_bytes()

@@ -8,7 +8,7 @@ use serde::Deserialize;
 /// One kind of board. The firmware reads more of the file than the builder does.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[expect(dead_code, reason = "every key is named, so that a misspelt one is refused")]
+#[expect(dead_code, reason = "all keys are declared, so that typos are rejected")]
 pub(crate) struct Board {
     /// The display name.
     pub(crate) name: String,
@@ -36,7 +36,7 @@ pub(crate) struct Board {
 /// The modules, firmware and programs of one board-independent feature.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[expect(dead_code, reason = "every key is named, so that a misspelt one is refused")]
+#[expect(dead_code, reason = "all keys are declared, so that typos are rejected")]
 pub(crate) struct Feature {
     why: String,
     /// Modules that PID 1 loads at boot.
@@ -110,7 +110,7 @@ mod tests {
         assert_eq!(pis.len(), 8);
         for (file, board) in pis {
             assert!(!board.dtb.is_empty() && !board.modules.is_empty(), "{file}");
-            assert_eq!(board.verified["hardware"], "none", "{file}: say where it was tried");
+            assert_eq!(board.verified["hardware"], "none", "{file}: state where it was tested");
         }
     }
 

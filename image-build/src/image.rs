@@ -27,7 +27,7 @@ use crate::{
 
 /// The largest uncompressed initramfs that fits a slot.
 const SLOT_INITRAMFS_BYTES: usize = 96 << 20;
-/// The largest with which slot B stays within an image's compression window of slot A.
+/// The largest initramfs that keeps slot B within the compression window of slot A.
 const WINDOW_INITRAMFS_BYTES: usize = 40 << 20;
 /// The volume labels and serial numbers of the slots.
 const LABEL_A: (&str, u32) = ("BRAMBLE-A", 0xb4a4_b1e1);
@@ -250,7 +250,7 @@ pub(crate) fn size(bytes: u64) -> String {
     format!("{}.{} MB", bytes / (STEP * STEP), bytes % (STEP * STEP) / (STEP * STEP / 10))
 }
 
-/// The last part of a path, as it is printed.
+/// The last component of a path, for display.
 pub(crate) fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
@@ -270,6 +270,6 @@ mod tests {
     fn compression_is_reproducible() {
         let first = gzip(b"the same").unwrap();
         assert_eq!(first, gzip(b"the same").unwrap());
-        assert_eq!(first[4..8], [0; 4], "no time");
+        assert_eq!(first[4..8], [0; 4], "no timestamp");
     }
 }

@@ -116,7 +116,7 @@ enum ImageVerb {
     },
 }
 
-/// What image is wanted.
+/// The options for building an image.
 #[derive(Debug, Clone, Args)]
 struct Order {
     /// Target board
@@ -225,7 +225,7 @@ fn is_root() -> Result<bool> {
     Ok(std::fs::metadata("/proc/self")?.uid() == 0)
 }
 
-/// The repository.
+/// The repository's root directory.
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap_or_else(|| Path::new("."))
 }

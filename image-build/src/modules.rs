@@ -19,7 +19,7 @@ mod modinfo;
 #[derive(Debug)]
 pub(crate) struct Modules<'a> {
     tree: &'a Tree,
-    /// As `uname -r` prints it.
+    /// The kernel release, as `uname -r` prints it.
     pub(crate) release: String,
     /// Paths relative to the release's directory, by name.
     paths: BTreeMap<String, String>,
@@ -64,7 +64,7 @@ impl<'a> Modules<'a> {
         Ok(Self { tree, release, paths, builtin })
     }
 
-    /// A file of the kernel, as `vmlinuz`.
+    /// A file of the kernel package, such as `vmlinuz`.
     pub(crate) fn kernel_file(&self, path: &str) -> Result<&'a [u8]> {
         self.tree.expect(&format!("usr/lib/modules/{}/{path}", self.release))
     }
@@ -144,7 +144,7 @@ impl<'a> Modules<'a> {
 }
 
 impl Module {
-    /// The names in its soft dependencies; `pre:` and `post:` say when they are loaded.
+    /// The names of the soft dependencies, without the `pre:` and `post:` markers.
     fn soft_names(&self) -> impl Iterator<Item = &str> {
         self.softdeps.iter().flat_map(|line| line.split_whitespace()).filter(|s| !s.ends_with(':'))
     }

@@ -22,7 +22,7 @@ use crate::{
     progress::Progress,
 };
 
-/// Beyond this, compressing takes longer than it saves.
+/// The zstd level for releases. Higher levels are not worth their compression time.
 const LEVEL: i32 = 15;
 /// The zstd level for development images.
 const QUICK_LEVEL: i32 = 1;
@@ -175,7 +175,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("card.img");
         probe(&path).unwrap();
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0, "it leaves nothing");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0, "no file is left");
         for path in [folder.path().to_owned(), path.join("in/no/folder")] {
             let refused = probe(&path).unwrap_err().to_string();
             assert_eq!(refused, format!("cannot write {}", path.display()));
@@ -223,7 +223,7 @@ mod tests {
         assert!(holds(b"a slot") && !holds(b"another"));
         assert!(signature.trusted_comment().unwrap().contains("file:slot.img"));
         plain(&out, b"a slot of tomorrow", None).unwrap();
-        assert!(!beside(&out, ".minisig").exists(), "of another image");
+        assert!(!beside(&out, ".minisig").exists(), "the signature is stale");
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The Debian packages that images are made of: named in `packages.lock` by version and sha256,
-//! fetched once, kept in a cache.
+//! Downloads and caches the Debian packages in images. `packages.lock` pins their versions and
+//! SHA-256 checksums.
 
 pub(crate) mod renew;
 
@@ -17,7 +17,7 @@ use crate::{deb::Tree, progress::Progress};
 /// Debian's snapshot archive. `SNAPSHOTS/TIME/` is the repository as it was at that time.
 const SNAPSHOTS: &str = "https://snapshot.debian.org/archive/debian";
 
-/// The packages by version.
+/// The contents of the lock file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Lock {
@@ -30,7 +30,7 @@ pub(crate) struct Lock {
 pub(crate) struct Locked {
     pub(crate) name: String,
     pub(crate) version: String,
-    /// Debian's name of it: `arm64`, `amd64`, `all`.
+    /// The Debian architecture: `arm64`, `amd64` or `all`.
     pub(crate) architecture: String,
     pub(crate) suite: String,
     /// The path relative to the mirror.
@@ -77,7 +77,7 @@ pub(crate) fn unpack(packages: &[&Locked]) -> Result<Tree> {
     Ok(tree)
 }
 
-/// The path of the package on this machine.
+/// Downloads a package unless it is cached, and returns its local path.
 fn fetch(locked: &Locked) -> Result<PathBuf> {
     let folder = cache()?;
     let name = locked.path.rsplit('/').next().unwrap_or(&locked.name);
@@ -187,7 +187,7 @@ fn is_sound(path: &Path, locked: &Locked) -> bool {
     is_as_long && fs::read(path).is_ok_and(|bytes| sha256(&bytes) == locked.sha256)
 }
 
-/// In hexadecimal digits.
+/// The hex-encoded SHA-256 checksum.
 pub(crate) fn sha256(bytes: &[u8]) -> String {
     hex::encode(ring::digest::digest(&ring::digest::SHA256, bytes))
 }
@@ -202,7 +202,7 @@ fn cache() -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// Where packages are fetched from: `BRAMBLE_DEBIAN_MIRROR`, or what this machine's apt uses.
+/// The mirror URLs: `BRAMBLE_DEBIAN_MIRROR`, or else those in the host's apt configuration.
 fn mirrors() -> Result<Vec<String>> {
     if let Ok(mirror) = std::env::var("BRAMBLE_DEBIAN_MIRROR") {
         return Ok(vec![mirror.trim_end_matches('/').to_owned()]);

@@ -1,4 +1,4 @@
-//! Programs that the builder needs, installed where that is allowed.
+//! Finds the programs that the builder needs, and installs missing ones when run as root.
 
 use std::{
     path::{Path, PathBuf},

@@ -21,7 +21,7 @@ use crate::{keys, kind::Kind, output};
 
 /// The size of a slot partition.
 const SLOT_BYTES_MAX: usize = 128 << 20;
-/// The boards that updates are for.
+/// The board families that an update can target.
 const BOARDS: [&str; 3] = ["rpi", "qemu-arm64", "qemu-x86_64"];
 
 /// Create a signed OS update from a slot image
@@ -100,14 +100,14 @@ fn write(path: &Path, header: &Header, body: &[u8], key: &SecretKey) -> io::Resu
     file.into_inner()?.sync_all()
 }
 
-/// A slot's bytes; those of the first slot, if a whole card is given.
+/// Returns a slot image unchanged, or extracts the first slot from an SD card image.
 fn slot_of(mut bytes: Vec<u8>) -> Result<Vec<u8>> {
     const SLOT_ENTRY: usize = 446 + 16;
     let number = |at: usize| -> Option<usize> {
         let number = bytes.get(at..at + 4)?.try_into().ok()?;
         usize::try_from(u32::from_le_bytes(number)).ok()?.checked_mul(512)
     };
-    // A card's first partition begins at 4 MiB and is FAT32, as is the slot behind it.
+    // A card's first partition starts at 4 MiB and is FAT32, as is the slot that follows it.
     let is_card = bytes.get(446 + 4) == Some(&0x0c)
         && bytes.get(SLOT_ENTRY + 4) == Some(&0x0c)
         && number(446 + 8) == Some(4 << 20);

@@ -39,7 +39,7 @@ fn finds_every_file(volume: &Volume, bytes: Vec<u8>) {
 }
 
 #[test]
-fn files_at_the_end_lie_near_to_those_of_the_next_volume() {
+fn files_at_the_end_are_close_to_the_next_volume() {
     let kernel = [[0; 256], [1; 256]].concat();
     let at =
         |bytes: &[u8]| bytes.chunks(SECTOR).position(|sector| *sector == *kernel).unwrap() * SECTOR;

@@ -14,7 +14,7 @@ use super::{Lock, Locked, file, mirrors};
 
 const KERNEL_SUITE: &str = "trixie-backports";
 
-/// A package that images are made of.
+/// A package to include in the lock file.
 struct Wanted {
     /// The prefix and suffix around the kernel version, or the whole name and an empty suffix.
     name: (&'static str, &'static str),
@@ -92,12 +92,13 @@ const WANTED: &[Wanted] = &[
     plain("libtinfo6", "arm64", "trixie"),
 ];
 
-/// The lines before the packages.
+/// The lock file's header.
 const HEADER: &str =
     "# The Debian packages that images are made of. `cargo image lock` writes this file.\n";
 
 impl Wanted {
-    /// How new `name` is among the packages wanted here; `None` if it is another package.
+    /// The rank of `name` among matching packages, higher for newer ones; `None` if it does not
+    /// match.
     fn rank(&self, name: &str, series: &str) -> Option<u32> {
         let (before, after) = self.name;
         if after.is_empty() {

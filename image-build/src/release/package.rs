@@ -38,12 +38,12 @@ pub(super) struct Package<'a> {
     pub(super) version: &'a str,
     /// The Debian architecture.
     pub(super) architecture: &'a str,
-    /// The time that its files have.
+    /// The modification time of the packaged files.
     pub(super) made_at: Timestamp,
 }
 
 impl Package<'_> {
-    /// Writes it to a file.
+    /// Writes the package to `out`.
     pub(super) fn write(&self, out: &Path) -> Result<()> {
         let folder = tempfile::tempdir().context("cannot create a directory")?;
         // This directory becomes `/` on installation, so all users need access.
@@ -52,7 +52,7 @@ impl Package<'_> {
         root.put("usr/bin/bramble", 0o755, &read(self.binary)?)?;
         root.put("usr/lib/systemd/system/bramble.service", 0o644, service().as_bytes())?;
         root.put("usr/lib/systemd/network/05-bramble.network", 0o644, NETWORKD.as_bytes())?;
-        // It holds the cluster's key.
+        // The file is private, because it will contain the cluster key.
         root.put("etc/bramble/bramble.toml", 0o600, SETTINGS.as_bytes())?;
         root.put("usr/share/doc/bramble/copyright", 0o644, COPYRIGHT.as_bytes())?;
         let changes = read(&crate::root().join("CHANGELOG.md"))?;
@@ -190,7 +190,7 @@ mod tests {
             fs::read(out).unwrap()
         };
         let out = folder.path().join("first.deb");
-        assert!(package(&out) == package(&folder.path().join("second.deb")), "the same each time");
+        assert!(package(&out) == package(&folder.path().join("second.deb")), "it is reproducible");
         let mut files = Tree::default();
         files.unpack(&out).unwrap();
         assert_eq!(files.expect("usr/bin/bramble").unwrap(), b"a program");
