@@ -21,7 +21,7 @@ type Files = BTreeMap<Name, BTreeSet<Name>>;
 #[test]
 fn no_import_cycle_exists_between_files() {
     let mut circles = BTreeSet::new();
-    for entry in fs::read_dir(root().join("firmware")).expect("firmware/ is there") {
+    for entry in fs::read_dir(root().join("firmware")).expect("firmware/ exists") {
         let folder = entry.expect("an entry").path();
         let files = read_files(&folder.join("src"), true);
         let imports = |(file, names): (&Name, &BTreeSet<Name>)| {
@@ -123,7 +123,7 @@ fn read_files(folder: &Path, allows_split_impls: bool) -> Files {
     texts.iter().map(names).collect()
 }
 
-/// Reads `a::{b, c::d}` as `a::b` and `a::c::d`, and returns what follows.
+/// Expands `a::{b, c::d}` to `a::b` and `a::c::d`, and returns the remaining text.
 fn read_names<'text>(text: &'text str, from: &[String], names: &mut BTreeSet<Name>) -> &'text str {
     if let Some(mut rest) = text.strip_prefix('{') {
         while !rest.is_empty() && !rest.starts_with('}') {

@@ -18,7 +18,7 @@ pub fn tell(id: &str, figure: f64, unit: &str) {
     if let Some(notes) = env::var_os(NOTES) {
         let file = OpenOptions::new().append(true).create(true).open(notes);
         let written = file.and_then(|mut file| writeln!(file, "{id}|{figure:.3}|{unit}"));
-        written.expect("figures can be noted");
+        written.expect("the measurement is written");
     }
 }
 
@@ -38,7 +38,9 @@ pub fn rounds(for_a_figure: usize) -> usize {
 /// If the variable is invalid.
 pub fn length<T: FromStr + Display>(variable: &str, short: T) -> T {
     let Ok(text) = env::var(variable) else { return short };
-    text.parse().unwrap_or_else(|_| panic!("{variable}: `{text}` is no number such as {short}"))
+    text.parse().unwrap_or_else(|_| {
+        panic!("invalid {variable} `{text}`: expected a number such as {short}")
+    })
 }
 
 /// The median in seconds.

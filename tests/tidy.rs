@@ -57,7 +57,7 @@ const FILE_LINES_MAX: usize = 500;
 #[test]
 fn crates_import_only_what_the_architecture_allows() {
     let mut table = import_table();
-    for entry in fs::read_dir(root().join("firmware")).expect("firmware/ is there") {
+    for entry in fs::read_dir(root().join("firmware")).expect("firmware/ exists") {
         let folder = entry.expect("an entry").path();
         let name = folder.file_name().and_then(|name| name.to_str()).expect("a name");
         let allowed = table.remove(name).unwrap_or_else(|| panic!("ARCHITECTURE.md: no {name}/"));
@@ -75,7 +75,7 @@ fn crates_import_only_what_the_architecture_allows() {
 
 /// The crates that each crate may import. A ring's name stands for all of its crates.
 fn import_table() -> BTreeMap<String, BTreeSet<String>> {
-    let text = fs::read_to_string(root().join("ARCHITECTURE.md")).expect("it is there");
+    let text = fs::read_to_string(root().join("ARCHITECTURE.md")).expect("it exists");
     let mut lines = text.lines().skip_while(|line| !line.contains("may import"));
     let from = lines.next().and_then(|header| header.find("may import")).expect("a table");
     let mut rows = Vec::new();
@@ -141,10 +141,10 @@ fn no_source_file_is_too_long() {
 fn file_names_are_descriptive() {
     for_each_source(&root(), &mut |path, _| {
         let name = path.file_stem().and_then(|name| name.to_str()).unwrap_or_default();
-        assert!(!BANNED_NAMES.contains(&name), "{}: {name}.rs says nothing", relative(path));
+        assert!(!BANNED_NAMES.contains(&name), "{}: {name}.rs is too vague", relative(path));
         let parent = path.parent().and_then(Path::file_name).and_then(|name| name.to_str());
         let stutter = parent.is_some_and(|parent| name.starts_with(&format!("{parent}_")));
-        assert!(!stutter, "{}: the folder says that already", relative(path));
+        assert!(!stutter, "{}: repeats its directory's name", relative(path));
     });
 }
 
@@ -192,7 +192,7 @@ fn unsafe_code_is_only_where_the_kernel_demands_it() {
 #[test]
 fn every_dependency_is_named_in_the_source() {
     let workspace = manifest(&root());
-    let members = fs::read_dir(root().join("firmware")).expect("firmware/ is there");
+    let members = fs::read_dir(root().join("firmware")).expect("firmware/ exists");
     let members = members.map(|entry| entry.expect("an entry").path());
     let members =
         members.chain(["image-build", "tests", "tests/simulation"].map(|it| root().join(it)));
@@ -217,7 +217,7 @@ fn every_dependency_is_named_in_the_source() {
 /// One TLS provider: with a second in the tree, rustls panics when it is asked for a default.
 #[test]
 fn the_lock_file_has_one_tls_provider() {
-    let lock = fs::read_to_string(root().join("Cargo.lock")).expect("Cargo.lock is there");
+    let lock = fs::read_to_string(root().join("Cargo.lock")).expect("Cargo.lock exists");
     for name in ["aws-lc-rs", "aws-lc-sys", "openssl-sys", "native-tls"] {
         assert!(!lock.contains(&format!("name = \"{name}\"")), "{name} is in the tree");
     }
@@ -285,7 +285,7 @@ fn for_each_source(folder: &Path, check: &mut dyn FnMut(&Path, &str)) {
 }
 
 fn for_each_file(folder: &Path, kind: &str, check: &mut dyn FnMut(&Path, &str)) {
-    for entry in fs::read_dir(folder).expect("a folder") {
+    for entry in fs::read_dir(folder).expect("a directory") {
         let path = entry.expect("an entry").path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if path.is_dir() {

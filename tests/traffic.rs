@@ -30,7 +30,7 @@ pub fn on<T: Send + 'static>(
 
 /// Moves this thread to a network namespace.
 pub fn enter(network: &Path) {
-    let network = File::open(network).expect("the network is there");
+    let network = File::open(network).expect("the namespace exists");
     let kind = Some(LinkNameSpaceType::Network);
     move_into_link_name_space(network.as_fd(), kind).expect("the thread is on the network");
 }
@@ -82,7 +82,7 @@ impl<T: Send + 'static> Asker<T> {
     /// Stops and returns each request's start time and result.
     pub fn end(self) -> Vec<(Instant, T)> {
         drop(self.goes_on);
-        self.asking.join().expect("all were asked")
+        self.asking.join().expect("all requests finish")
     }
 }
 

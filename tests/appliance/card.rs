@@ -39,7 +39,7 @@ impl Card {
         let file = File::options().write(true).open(path).expect("the copy can be written");
         if let Some(size) = size {
             let length = file.metadata().expect("a file").len();
-            assert!(length <= size, "{}: {length} bytes are over {size}", image.display());
+            assert!(length <= size, "{}: {length} bytes exceed {size}", image.display());
             file.set_len(size).expect("the copy can grow");
         }
         Self { path: path.to_owned() }
@@ -193,7 +193,7 @@ impl Card {
 
     /// Reads raw bytes from the card.
     pub fn read_bytes(&self, offset: u64, length: u64) -> Vec<u8> {
-        let mut file = File::open(&self.path).expect("the card is there");
+        let mut file = File::open(&self.path).expect("the card exists");
         file.seek(SeekFrom::Start(offset)).expect("the card is long enough");
         let mut bytes = Vec::new();
         file.take(length).read_to_end(&mut bytes).expect("the card can be read");
@@ -201,7 +201,7 @@ impl Card {
     }
 
     fn write_bytes(&self, offset: u64, bytes: &[u8]) {
-        let mut file = File::options().write(true).open(&self.path).expect("the card is there");
+        let mut file = File::options().write(true).open(&self.path).expect("the card exists");
         file.seek(SeekFrom::Start(offset)).expect("the card is long enough");
         file.write_all(bytes).expect("the card can be written");
     }
@@ -212,5 +212,5 @@ impl Card {
 }
 
 fn text(path: &Path) -> &str {
-    path.to_str().expect("a path of plain letters")
+    path.to_str().expect("a UTF-8 path")
 }

@@ -18,7 +18,7 @@ pub fn given(name: &str) -> PathBuf {
     }));
     assert!(
         path.is_file(),
-        "{name}: {} is no file: `tests/run appliance` builds it",
+        "{name}: {} is not a file: `tests/run appliance` builds it",
         path.display()
     );
     path
@@ -89,7 +89,7 @@ pub fn wait_at(
 ) -> Duration {
     let started = Instant::now();
     while !holds() {
-        assert!(started.elapsed() < patience, "{what}: not after {patience:?}\n{}", story());
+        assert!(started.elapsed() < patience, "{what}: timed out after {patience:?}\n{}", story());
         std::thread::sleep(pace);
     }
     started.elapsed()

@@ -17,8 +17,8 @@ use crate::{
 pub const ADDRESS: &str = "10.77.0.9";
 const PATIENCE: Duration = Duration::from_secs(200);
 const PASSWORD: &str = "open sesame";
-/// Sets that password in `bramble.toml` with one hash round. The usual number takes an emulated
-/// board 10 s or more.
+/// Sets the admin password in `bramble.toml` with one hash round. The usual number takes an
+/// emulated board 10 s or more.
 pub const OWNER: &str = "[owner]\npassword = 'pbkdf2-sha256:1:00000000000000000000000000000000:\
     ca016e1dffd0632e6362accfdf8e64b21db6196765f35005529045e40ad0a7ed'\n";
 
@@ -33,7 +33,7 @@ impl Computer {
     pub fn new(segment: &Segment) -> Self {
         let namespace = format!("{}-computer", segment.namespace());
         let folder = segment.folder().join("computer");
-        fs::create_dir_all(&folder).expect("a folder");
+        fs::create_dir_all(&folder).expect("a directory");
         run("ip", &["netns", "add", &namespace]);
         segment.lay_cable(&namespace, &[&format!("{ADDRESS}/24")]);
         let settings = folder.join("avahi.conf");
@@ -90,7 +90,7 @@ impl Computer {
 
     /// Sets the first admin password in the dashboard and downloads client credentials.
     pub fn get_in(&self, page: &str) {
-        self.wait("the page is there", || self.browse(page, &[]).0 == "200");
+        self.wait("the dashboard responds", || self.browse(page, &[]).0 == "200");
         let choice = format!("password={PASSWORD}&again={PASSWORD}");
         // Password hashing is deliberately slow, especially under emulation.
         self.wait("the password is chosen", || {
@@ -107,7 +107,7 @@ impl Computer {
         let archive = self.folder.join("access.tar");
         let archive = archive.to_str().expect("a path");
         let wanted = format!("name=laptop&password={PASSWORD}");
-        self.wait("the access is given", || {
+        self.wait("credentials are issued", || {
             let given = ["--output", archive, "--data", &wanted];
             self.browse(&format!("{page}/access"), &given).0 == "200"
         });

@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn partial_lines_are_joined_and_numbers_are_parsed() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let (reader, mut writer) = std::io::pipe().expect("a pipe");
         let console = Console::read("board", reader, &folder.path().join("console"));
         writer.write_all(b"bramble: PID 1 sta").expect("it is read");

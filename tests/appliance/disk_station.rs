@@ -34,7 +34,7 @@ impl DiskStation {
         let namespace = format!("{}-station", segment.namespace());
         let folder = segment.folder().join("station");
         for part in ["share", "state"] {
-            fs::create_dir_all(folder.join(part)).expect("a folder");
+            fs::create_dir_all(folder.join(part)).expect("a directory");
         }
         run("ip", &["netns", "add", &namespace]);
         segment.lay_cable(&namespace, &[&format!("{ADDRESS}/24")]);
@@ -87,9 +87,9 @@ impl DiskStation {
             .spawn()
             .expect("samba is installed: `tests/run shares` does it");
         let mut typed = adding.stdin.take().expect("a pipe");
-        write!(typed, "{PASSWORD}\n{PASSWORD}\n").expect("it reads");
+        write!(typed, "{PASSWORD}\n{PASSWORD}\n").expect("it reads its input");
         drop(typed);
-        assert!(adding.wait().expect("it ends").success(), "the user is made");
+        assert!(adding.wait().expect("it ends").success(), "the user is created");
         let arguments = ["-F".as_ref(), "-s".as_ref(), &*settings];
         self.start("smbd", &arguments);
     }

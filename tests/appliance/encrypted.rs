@@ -44,7 +44,7 @@ fn an_encrypted_network_connects_nodes_over_wireguard_across_a_key_change() {
         let logs = observer.try_docker(&["service", "logs", "--raw", "asker"]).stdout;
         String::from_utf8_lossy(&logs).matches(WORDS).count()
     };
-    observer.wait("one board's container hears the other's", || heard() > 0);
+    observer.wait("containers on two nodes reach each other", || heard() > 0);
     assert!(machines.iter().all(|machine| received(&observer, machine) > 0));
 
     let board = boards.iter_mut().find(|board| board.address() == machines[0].address);
@@ -54,5 +54,5 @@ fn an_encrypted_network_connects_nodes_over_wireguard_across_a_key_change() {
     observer.wait_for_machines(2);
     observer.wait("the task is back", || observer.running("web").contains(&machines[0].id));
     let before = heard();
-    observer.wait("they hear each other by the new key", || heard() > before);
+    observer.wait("they reach each other with the new key", || heard() > before);
 }

@@ -22,7 +22,7 @@ pub fn ask_with(observer: &Observer, node: &Node, options: &[&str], line: &str) 
         printed.contains(END)
     });
     observer.docker(&["service", "rm", NAME]);
-    observer.wait("the question is forgotten", || observer.running(NAME).is_empty());
+    observer.wait("the service is removed", || observer.running(NAME).is_empty());
     printed.replace(END, "").trim().to_owned()
 }
 

@@ -1,4 +1,4 @@
-//! The owner's path from Raspberry Pi Imager to an updated cluster. `tests/browser/first_use.py` has
+//! A user's path from Raspberry Pi Imager to an updated cluster. `tests/browser/first_use.py` has
 //! the steps. This file provides its boards: board N has power while the file `boardN.on` exists.
 
 use std::{

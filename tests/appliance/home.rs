@@ -33,7 +33,7 @@ fn a_lan_client_discovers_the_cluster_signs_in_and_uses_it() {
 
     let host = format!("tcp://{address}:2376");
     let docker = |arguments: &[&str]| computer.run("docker", &[&["-H", &host], arguments].concat());
-    computer.wait("three boards are Ready", || {
+    computer.wait("three nodes are Ready", || {
         let nodes = both(&docker(&["node", "ls", "--format", "{{.Status}}"]));
         nodes.lines().filter(|status| *status == "Ready").count() == 3
     });
@@ -47,13 +47,13 @@ fn a_lan_client_discovers_the_cluster_signs_in_and_uses_it() {
                   > /tmp/cgi-bin/who; chmod +x /tmp/cgi-bin/who; exec httpd -f -p 0.0.0.0:80 -h /tmp";
     let create = ["service", "create", "--detach", "--quiet", "--name", "who", "--replicas", "3"];
     let rest = ["--publish", "8080:80", busybox::IMAGE, "sh", "-c", script];
-    computer.wait("the service is there", || {
+    computer.wait("the service exists", || {
         docker(&[&create[..], &rest].concat());
         both(&docker(&["service", "ls", "--format", "{{.Name}}"])).trim() == "who"
     });
     for board in &boards {
         let url = format!("http://{}:8080/cgi-bin/who", board.address());
-        computer.wait("all three tasks answer by each board, and see the computer", || {
+        computer.wait("all three tasks respond through each node and see the client", || {
             let answers = (0..12).map(|_| computer.browse(&url, &[]).1);
             let tasks: BTreeSet<String> = answers
                 .filter_map(|text| {

@@ -78,29 +78,32 @@ fn every_image_is_intact_after_a_power_cut_during_a_transfer() {
         }
         let moment = dice.within(BUSY);
         std::thread::scope(|scope| {
-            // The client would wait for a node that is gone.
+            // The client would otherwise wait for the powered-off node.
             let coming = scope.spawn(|| user.bring(way, &name, &archive, moment));
             std::thread::sleep(moment);
             board.cut_power();
-            coming.join().expect("the client ends");
+            coming.join().expect("the client exits");
         });
         board.boot();
         let listed = user.images();
         println!("cut {cut}, {moment:?} into a {way:?}: {listed:?}");
-        assert!(listed.iter().any(|it| it.contains("base")), "it was there before: {listed:?}");
+        assert!(
+            listed.iter().any(|it| it.contains("base")),
+            "an earlier image is missing: {listed:?}"
+        );
         for image in &listed {
             user.check(image);
         }
         let again = user.bring(way, &name, &archive, PATIENCE);
         assert!(again.status.success(), "{way:?} again: {}", both(&again));
         let image = user.images().into_iter().find(|it| it.contains(&name));
-        let image = image.expect("it has come");
+        let image = image.expect("the image has arrived");
         user.check(&image);
         user.insist(&["rmi", &image]);
         fs::remove_file(archive).expect("it was written");
     }
     board.cut_power();
-    assert_eq!(board.card().data_is_sound(), Ok(()), "the file system is whole");
+    assert_eq!(board.card().data_is_sound(), Ok(()), "the file system is intact");
 }
 
 impl User {
@@ -124,7 +127,7 @@ impl User {
     fn write(&self, name: &str) -> PathBuf {
         let data = self.random(name);
         let sum = run("md5sum", &[text(&data)]);
-        let sum = format!("{}  /data\n", sum.split_whitespace().next().expect("a sum"));
+        let sum = format!("{}  /data\n", sum.split_whitespace().next().expect("a checksum"));
         let image = ImageBuilder::new()
             .platform(Platform { os: "linux".to_owned(), architecture: "arm64".to_owned() })
             .file("/busybox", FileContent::Copy(given("BRAMBLE_BUSYBOX_ARM64")), 0o755)
@@ -141,9 +144,9 @@ impl User {
 
     fn random(&self, name: &str) -> PathBuf {
         let path = self.computer.folder.join(format!("{name}.data"));
-        let mut random = File::open("/dev/urandom").expect("it is there").take(BYTES);
+        let mut random = File::open("/dev/urandom").expect("it exists").take(BYTES);
         let mut file = File::create(&path).expect("a file");
-        std::io::copy(&mut random, &mut file).expect("there is room");
+        std::io::copy(&mut random, &mut file).expect("there is space");
         path
     }
 
@@ -168,7 +171,7 @@ impl User {
             }
             Way::Build => {
                 let folder = self.computer.folder.join(name);
-                fs::create_dir_all(&folder).expect("a folder");
+                fs::create_dir_all(&folder).expect("a directory");
                 if !folder.join("data").exists() {
                     fs::rename(self.random(name), folder.join("data")).expect("a file");
                     let steps = "COPY data /data\nRUN [\"/busybox\", \"sh\", \"-c\", \
@@ -194,7 +197,7 @@ impl User {
         let ran = self.insist(&["run", "--rm", "--network", "none", image]);
         assert!(ran.contains("/data: OK"), "{image}: {ran}");
         let folder = self.computer.folder.join("saved");
-        fs::create_dir_all(&folder).expect("a folder");
+        fs::create_dir_all(&folder).expect("a directory");
         let archive = folder.join("image.tar");
         self.insist(&["save", "--output", text(&archive), image]);
         run("tar", &["-xf", text(&archive), "-C", text(&folder)]);
@@ -224,7 +227,7 @@ impl Registry {
     fn take(&self, archive: &Path, name: &str) {
         let (from, to) =
             (format!("oci-archive:{}", archive.display()), format!("docker://{REGISTRY}/{name}:1"));
-        wait_for("the registry takes an image", PATIENCE, String::new, || {
+        wait_for("the registry accepts an image", PATIENCE, String::new, || {
             let mut copy = in_namespace(&self.namespace, "KILL", "skopeo");
             copy.args(["--insecure-policy", "copy", "--dest-tls-verify=false", &from, &to]);
             copy.output().expect("skopeo is installed (tests/run installs it)").status.success()
@@ -241,5 +244,5 @@ impl Drop for Registry {
 }
 
 fn text(path: &Path) -> &str {
-    path.to_str().expect("a path of plain letters")
+    path.to_str().expect("a UTF-8 path")
 }

@@ -50,7 +50,7 @@ fn boots_to_a_ready_cluster_of_one(settings: Settings, processor: &str, partitio
     for line in console.problems() {
         println!("it says: {line}");
     }
-    let ready = console.number("API ready after").expect("the API's time is told");
+    let ready = console.number("API ready after").expect("the API start time");
     println!("process 1 started -> API ready, QEMU {model:?}: {:.3} s", ready / 1e3);
     let observer = Observer::join(&segment, 1);
     observer.load_busybox_for(model);
@@ -59,7 +59,7 @@ fn boots_to_a_ready_cluster_of_one(settings: Settings, processor: &str, partitio
     assert!(facts.starts_with(processor), "{facts}");
     assert!(facts.contains(partition), "the data is on the card: {facts}");
     assert!(facts.lines().any(|line| line == "0::/"), "cgroup v2 and no other: {facts}");
-    let grown = data_size(&facts).expect("the size is told");
+    let grown = data_size(&facts).expect("the size is reported");
     assert!(grown > 1 << 30, "the data partition has grown to the card: {grown} bytes");
     if model != Model::Pc {
         scales_its_frequency_and_reads_the_mailbox(&observer, &node, model);
@@ -88,7 +88,7 @@ fn scales_its_frequency_and_reads_the_mailbox(observer: &Observer, node: &Node, 
     let kibibytes: u64 =
         total.and_then(|it| it.trim_end_matches("kB").trim().parse().ok()).unwrap();
     assert_eq!(kibibytes > 1_800_000, model == Model::Pi4, "{facts}");
-    let used = used_memory(&facts).expect("memory is counted");
+    let used = used_memory(&facts).expect("memory is reported");
     println!("memory in use, QEMU {model:?}: {} MB", used / 1_000_000);
     let os = observer.get(&format!("/bramble/os?node={}", node.id)).expect("the OS status");
     assert_eq!(os["backend"], "firmware", "{os}");

@@ -37,9 +37,10 @@ fn a_route_and_the_dashboard_share_the_web_ports_of_an_appliance() {
     let create = ["service", "create", "-d", "--name=app", "-l", "bramble.ingress=app.local:8000"];
     let script = "echo routed > /tmp/index.html; exec httpd -f -p 8000 -h /tmp";
     run("docker", &[&create[..], &[busybox::IMAGE, "sh", "-c", script]].concat());
-    computer.wait("the route answers", || computer.browse("http://app.local", &[]).1 == "routed\n");
+    computer
+        .wait("the route responds", || computer.browse("http://app.local", &[]).1 == "routed\n");
     let await_dashboard = |is_proxied: bool| {
-        computer.wait(&format!("the dashboard answers; proxied: {is_proxied}"), || {
+        computer.wait(&format!("the dashboard responds; proxied: {is_proxied}"), || {
             let (_, page) = computer.browse("https://bramble.local", &["--include"]);
             page.contains(r#"id="sign-in""#) && page.contains("Caddy") == is_proxied
         });

@@ -389,7 +389,7 @@ impl Machine {
 
     fn slot_folder(&self) -> PathBuf {
         let folder = self.folder.join(format!("slot{}", self.number));
-        std::fs::create_dir_all(&folder).expect("a folder");
+        std::fs::create_dir_all(&folder).expect("a directory");
         folder
     }
 

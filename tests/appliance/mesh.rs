@@ -48,7 +48,7 @@ fn answers(computer: &Computer, ask: Question, server: SocketAddr) -> BTreeSet<S
         let answers = (0..5).map_while(|_| ask(server, PATIENCE).ok());
         answers.filter(|answer| answer.split(' ').nth(1) == Some(ADDRESS)).collect()
     });
-    asking.join().expect("it was asked")
+    asking.join().expect("the request was sent")
 }
 
 fn load_server(observer: &Observer, folder: &Path) {
@@ -93,7 +93,7 @@ fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
     docker("service scale --detach web=5");
     for board in 1..=3 {
         for ask in [fetch, by_datagram] {
-            observer.wait("five tasks answer in turn", || {
+            observer.wait("five tasks respond round-robin", || {
                 answers(&computer, ask, at(board, 8080)).len() == 5
             });
         }
@@ -111,7 +111,7 @@ fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
             answers(&computer, fetch, at(board, 8081)).iter().any(|page| page.ends_with("a row"))
         })
     };
-    observer.wait("three tiers answer on every board", three_tiers_answer);
+    observer.wait("three tiers respond on every node", three_tiers_answer);
 
     for board in 1..=3 {
         wait_for_rest(&observer);
@@ -127,10 +127,10 @@ fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
         println!("without board {board}, {:.0} % of requests failed", share * 100.0);
         figures::tell("appliance-mesh-failover", seconds, "s");
         observer
-            .wait("five tasks answer without it", || answers(&computer, fetch, other).len() == 5);
+            .wait("five tasks respond without it", || answers(&computer, fetch, other).len() == 5);
         segment.set_cable(board, true);
         observer.wait_for_machines(3);
-        observer.wait("all names lead somewhere again", three_tiers_answer);
+        observer.wait("all names resolve again", three_tiers_answer);
     }
 
     // The ipvlan driver is tested here because the host's kernel may lack it.
@@ -139,7 +139,7 @@ fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
     );
     serve("--name device --network home", "exec /who");
     let device = ([10, 77, 0, 222], 80).into();
-    observer.wait("a container is a device of the home", || {
+    observer.wait("a container has its own LAN address", || {
         answers(&computer, fetch, device).len() == 1
     });
 }

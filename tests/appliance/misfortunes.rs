@@ -64,7 +64,7 @@ fn a_clock_at_1970_a_late_link_and_an_invalid_setting() {
     let nodes = observer.wait_for_machines(1);
     let node = nodes.first().expect("there is one");
     let year: u32 = ask(&observer, node, "date +%Y").parse().expect("a year");
-    assert!(year >= 2026, "no clock is behind the firmware's own date: {year}");
+    assert!(year >= 2026, "the clock is behind the build date: {year}");
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn a_network_without_dhcp_and_a_card_without_a_data_partition() {
     let observer = works(&segment, &board);
     let nodes = observer.wait_for_machines(1);
     let address = &nodes.first().expect("there is one").address;
-    assert!(address.starts_with("169.254."), "its address is one of nobody's: {address}");
+    assert!(address.starts_with("169.254."), "expected a link-local address: {address}");
 
     console.wait_for("updated status.txt", BOOT);
     board.cut_power();
@@ -165,7 +165,7 @@ fn a_foreign_data_partition() {
 }
 
 #[test]
-fn a_card_with_its_lock_set() {
+fn a_card_with_its_lock_switch_set() {
     let segment = Segment::new();
     let settings = Settings { card_is_read_only: true, ..Settings::default() };
     let mut board = Machine::with(&segment, 1, settings);
@@ -247,7 +247,7 @@ fn a_card_that_was_cloned() {
     second.wait_for(API_READY, BOOT * 2);
     // Whichever clone is accepted as the member, the other nodes are unaffected.
     observer.wait("three tasks run", || observer.running("web").len() == 3);
-    observer.wait("it is told that a board is there twice", || {
+    observer.wait("the duplicate node is reported", || {
         let consoles = [&first, &second];
         let others = boards.iter().map(Machine::console);
         others.chain(consoles).any(|console| console.says("identity"))

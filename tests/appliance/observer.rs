@@ -59,7 +59,7 @@ impl Observer {
         let folder = segment.folder().join(NAME);
         // An earlier observer's state may belong to a cluster that no longer exists.
         let _ = fs::remove_dir_all(&folder);
-        fs::create_dir_all(&folder).expect("a folder");
+        fs::create_dir_all(&folder).expect("a directory");
         run("ip", &["netns", "add", &namespace]);
         segment.lay_cable(&namespace, &["10.77.0.2/24", "169.254.77.2/16"]);
         let settings = format!(
@@ -83,7 +83,7 @@ impl Observer {
             .spawn()
             .expect("nsenter is installed");
         let observer = Self { namespace, folder, keeper, client: Mutex::default() };
-        observer.wait("the observer's API answers", || observer.get("/_ping").is_some());
+        observer.wait("the observer's API responds", || observer.get("/_ping").is_some());
         observer
     }
 
@@ -156,7 +156,7 @@ impl Observer {
     /// which leaves the outcome unknown.
     pub fn insist(&self, arguments: &[&str]) {
         let mut failure = None;
-        self.wait(&format!("docker {arguments:?} is answered"), || {
+        self.wait(&format!("docker {arguments:?} gets a response"), || {
             let output = self.try_docker(arguments);
             failure = (!output.status.success()).then(|| both(&output));
             // The leader also updates a new service, to allocate its addresses.
@@ -343,5 +343,5 @@ fn remove_cgroups(name: &str) {
 }
 
 fn text(path: &std::path::Path) -> &str {
-    path.to_str().expect("a path of plain letters")
+    path.to_str().expect("a UTF-8 path")
 }

@@ -41,15 +41,15 @@ fn a_board_boots_to_a_ready_single_node_cluster_within_four_seconds() {
     let console = board.boot();
     console.wait_for(FOUNDING, BOOT);
     println!("{}", phase_table(&console));
-    assert_eq!(console.problems(), Vec::<String>::new(), "a sound board has no problems");
-    let kernel = console.number("PID 1 started after").expect("the kernel's time is told");
+    assert_eq!(console.problems(), Vec::<String>::new(), "a healthy node has no warnings");
+    let kernel = console.number("PID 1 started after").expect("the kernel's boot time");
     println!("kernel -> PID 1: {:.3} s", kernel / 1e3);
-    let ready = console.number("API ready after").expect("the API's time is told");
+    let ready = console.number("API ready after").expect("the API start time");
     figures::tell("boot", ready / 1e3, "s");
     assert!(ready <= 4000.0, "it took {ready} ms");
     let observer = Observer::join(&segment, 1);
     let node = observer.machine_at(&board.address());
-    assert!(node.is_leader, "the board founded its cluster itself: {node:?}");
+    assert!(node.is_leader, "the node bootstrapped its cluster: {node:?}");
 }
 
 #[test]
@@ -69,9 +69,9 @@ fn a_container_is_isolated_from_its_node() {
     assert!(facts.starts_with("aarch64"), "{facts}");
     assert!(facts.lines().any(|line| line == "0::/"), "cgroup v2 and no other: {facts}");
     assert!(facts.contains("overlay / overlay "), "the root is an overlay: {facts}");
-    assert!(facts.contains("Seccomp:\t2"), "system calls are filtered: {facts}");
+    assert!(facts.contains("Seccomp:\t2"), "seccomp is active: {facts}");
 
-    let grown = data_size(&ask(&observer, &node, "df -Pk /")).expect("the size is told");
+    let grown = data_size(&ask(&observer, &node, "df -Pk /")).expect("the size is reported");
     assert!(grown > 1 << 30, "the data partition has grown to the card: {grown} bytes");
 
     // Containers must not open any block device, so try the first one listed.
@@ -88,8 +88,8 @@ fn a_container_is_isolated_from_its_node() {
     for limit in ["33554432", "50000 100000", "20"] {
         assert!(facts.lines().any(|line| line == limit), "the limit {limit} is set: {facts}");
     }
-    assert!(facts.contains("dd ended with 137"), "128 MB are not to be had: {facts}");
-    assert!(facts.contains("fork"), "40 processes are not to be had: {facts}");
+    assert!(facts.contains("dd ended with 137"), "128 MB exceed the limit: {facts}");
+    assert!(facts.contains("fork"), "40 processes exceed the limit: {facts}");
 
     // Modify an image file first, because overlayfs copies it up through its work directory.
     let line =
@@ -102,7 +102,7 @@ fn a_container_is_isolated_from_its_node() {
     assert!(created.status.success(), "{created:?}");
     let told =
         || crate::command::both(&observer.try_docker(&["service", "logs", "--raw", "small"]));
-    observer.wait("it has written what it may", || told().contains("has "));
+    observer.wait("the write has finished", || told().contains("has "));
     let told = told();
     let written = told.lines().find_map(|line| line.strip_prefix("has ")?.parse::<u64>().ok());
     assert!(written.is_some_and(|bytes| (5 << 20..=8 << 20).contains(&bytes)), "{told}");
@@ -122,10 +122,10 @@ fn an_idle_board_writes_nothing() {
         REST.as_secs()
     );
     let facts = ask(&observer, &node, &line);
-    let (before, after) = facts.split_once("a minute").expect("the container ran to its end");
-    let bytes = |text| written(text, "vda").expect("the disk is counted");
-    #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
-    let memory = used_memory(before).expect("memory is counted") as f64;
+    let (before, after) = facts.split_once("a minute").expect("the container completed");
+    let bytes = |text| written(text, "vda").expect("disk statistics");
+    #[expect(clippy::cast_precision_loss, reason = "only for display")]
+    let memory = used_memory(before).expect("memory is reported") as f64;
     let what = "appliance-memory";
     figures::tell(what, memory / MEGABYTE, "MB");
     assert_eq!(bytes(after) - bytes(before), 0, "bytes were written");
@@ -137,7 +137,7 @@ pub fn phase_table(console: &Console) -> String {
     for phase in PHASES {
         let before = format!("bramble: {phase} ");
         let took = console.number(&before);
-        let took = took.unwrap_or_else(|| panic!("the boot tells no time for `{phase}`"));
+        let took = took.unwrap_or_else(|| panic!("the boot reports no time for `{phase}`"));
         table.push_str(&format!("{phase:<14} {took:>6} ms\n"));
     }
     table

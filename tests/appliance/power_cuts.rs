@@ -30,7 +30,7 @@ const BOOTING: Duration = Duration::from_secs(8);
 const LOADED: Duration = Duration::from_secs(5);
 /// How long a response may be in flight.
 const ANSWER: Duration = Duration::from_millis(300);
-/// How many services the load keeps at most.
+/// The maximum number of services that the load keeps.
 const SERVICES: usize = 20;
 
 /// Writes numbers to a volume and prints each after flushing it. Reports existing files at startup.
@@ -80,7 +80,7 @@ fn a_node_boots_without_data_loss_after_a_power_cut_at_any_moment() {
     let (mut done, mut while_booting) = (0, 0);
     while done < cuts {
         let machines = observer.wait_for_machines(1);
-        assert_eq!(machines[0].hostname, name, "after {done} cuts: it draws no other name");
+        assert_eq!(machines[0].hostname, name, "after {done} cuts: the hostname changed");
         ledger.check(&observer, done);
         ledger.load_until(&observer, dice.within(LOADED), || board.cut_power());
         done += 1;
@@ -99,7 +99,7 @@ fn a_node_boots_without_data_loss_after_a_power_cut_at_any_moment() {
     observer.wait_for_machines(1);
     ledger.check(&observer, cuts);
     board.cut_power();
-    assert_eq!(board.card().data_is_sound(), Ok(()), "the file system is whole");
+    assert_eq!(board.card().data_is_sound(), Ok(()), "the file system is intact");
     println!(
         "power cuts at random moments: {cuts}, {while_booting} of them while booting; writes asked for: {}, acknowledged writes lost: 0",
         ledger.counter
@@ -132,10 +132,10 @@ impl Ledger {
             log.contains("wrote ")
         });
         assert!(!log.contains("broken"), "after {cuts} cuts: the volume is torn:\n{log}");
-        let found = last_number(&log, "found ").expect("the writer tells what it found");
+        let found = last_number(&log, "found ").expect("the writer reports its files");
         assert!(
             found >= self.number,
-            "after {cuts} cuts: {} was told, {found} is there",
+            "after {cuts} cuts: acknowledged {}, found {found}",
             self.number
         );
     }

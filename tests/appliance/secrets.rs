@@ -46,7 +46,7 @@ fn a_secret_is_not_in_plain_text_on_the_card_of_the_node_that_uses_it() {
     board.cut_power();
     board.boot();
     observer.wait_for_machines(1);
-    observer.wait("the board runs it again", || observer.running("user").len() == 1);
+    observer.wait("the node runs it again", || observer.running("user").len() == 1);
     board.cut_power();
 
     let card = board.card().path().to_str().expect("a path").to_owned();
@@ -55,7 +55,7 @@ fn a_secret_is_not_in_plain_text_on_the_card_of_the_node_that_uses_it() {
         assert!(found.status.code().is_some_and(|code| code < 2), "{found:?}");
         found.status.success()
     };
-    assert!(is_there(segment.key()), "what is on the card is found");
+    assert!(is_there(segment.key()), "the search finds known text");
     let hexadecimal: String = secret.bytes().map(|byte| format!("{byte:02x}")).collect();
     for text in in_base64(secret.as_bytes()).iter().chain([&secret, &hexadecimal]) {
         assert!(!is_there(text), "the card has the secret as {text}");

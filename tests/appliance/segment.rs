@@ -36,11 +36,11 @@ impl Segment {
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         let namespace = format!("{PREFIX}-{}-{number}", std::process::id());
         let folder = Path::new(FOLDERS).join(&namespace);
-        fs::create_dir_all(&folder).expect("a folder for the machines' disks");
+        fs::create_dir_all(&folder).expect("a directory for the machines' disks");
         let segment = Self { namespace, folder, key: random_hex(32), dhcp: None };
         run("ip", &["netns", "add", &segment.namespace]);
         segment.ip(&["link", "set", "lo", "up"]);
-        // Without a querier, a bridge that snoops forwards no multicast, and mDNS is multicast.
+        // Without a querier, a bridge with IGMP snooping drops multicast, including mDNS.
         segment.ip(&["link", "add", BRIDGE, "type", "bridge", "mcast_snooping", "0"]);
         segment.ip(&["address", "add", "10.77.0.1/24", "dev", BRIDGE]);
         segment.ip(&["link", "set", BRIDGE, "up"]);
@@ -94,7 +94,7 @@ impl Segment {
     /// Connects another network namespace, in which the link is `eth0`.
     pub fn lay_cable(&self, namespace: &str, addresses: &[&str]) {
         // Name the bridge port after the machine, which is the namespace's suffix.
-        let end = namespace.rsplit('-').next().expect("there is a last word");
+        let end = namespace.rsplit('-').next().expect("a name suffix");
         // The veth pair of a deleted namespace may linger.
         drop(try_run("ip", &["-n", &self.namespace, "link", "delete", end]));
         self.ip(&["link", "add", end, "type", "veth", "peer", "name", "eth0", "netns", namespace]);
@@ -138,7 +138,7 @@ impl Drop for Segment {
             forget_disks(&self.folder);
         } else {
             assert!(removed.status.success(), "the segment's namespace is left behind");
-            fs::remove_dir_all(&self.folder).expect("the test's folder is removed");
+            fs::remove_dir_all(&self.folder).expect("the test's directory is removed");
         }
     }
 }

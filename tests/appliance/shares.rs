@@ -45,7 +45,8 @@ fn services_store_their_data_and_backups_on_a_nas() {
         fs::write(station.share().join("known"), "what was there").expect("a file");
         serve(&observer, kind, kind, &options, &line);
         let file = station.share().join(kind).join("file");
-        observer.wait(&format!("a container writes by {kind}"), || read(&file) == "what was there");
+        observer
+            .wait(&format!("a container writes over {kind}"), || read(&file) == "what was there");
     }
 
     // Back up local volumes to both share types.

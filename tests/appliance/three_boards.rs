@@ -32,7 +32,7 @@ pub fn boot_together(segment: &Segment, count: u8) -> Vec<Machine> {
 pub fn start_together(mut boards: Vec<Machine>) -> Vec<Machine> {
     let consoles: Vec<Console> = boards.iter_mut().map(Machine::start).collect();
     for console in &consoles {
-        console.wait_for(API_READY, BOOT * u32::try_from(consoles.len()).expect("a few"));
+        console.wait_for(API_READY, BOOT * u32::try_from(consoles.len()).expect("a small number"));
     }
     // An observer that starts before discovery completes might bootstrap the cluster itself.
     let is_member = |console: &Console| console.says(FOUNDING) || console.says(JOINED);
@@ -59,7 +59,7 @@ fn three_nodes_form_a_cluster_and_reschedule_the_tasks_of_a_lost_node() {
         });
         let nodes = observer.wait_for_leading_machine(3);
         let victim = nodes.iter().find(|node| node.is_leader == lost_is_leader);
-        let victim = victim.expect("there are both").clone();
+        let victim = victim.expect("both exist").clone();
         let words = format!("written before {} was lost", victim.hostname);
         let write = format!("echo {words} > /data/words; sync");
         ask_with(&observer, &victim, &VOLUME, &write);
@@ -84,7 +84,7 @@ fn three_nodes_form_a_cluster_and_reschedule_the_tasks_of_a_lost_node() {
         };
         assert_eq!(ids(&before), ids(&after), "the same members");
         let read = ask_with(&observer, &victim, &VOLUME, "cat /data/words");
-        assert_eq!(read, words, "its volume is what it was");
+        assert_eq!(read, words, "its volume is unchanged");
     }
 }
 
@@ -94,11 +94,11 @@ fn a_temporary_link_outage_changes_nothing() {
     let boards = boot_together(&segment, 2);
     let observer = Observer::join(&segment, 2);
     let before = observer.wait_for_machines(2);
-    let follower = before.iter().find(|node| !node.is_leader).expect("one follows");
+    let follower = before.iter().find(|node| !node.is_leader).expect("a follower");
     let number = (1..=2).find(|number| crate::dhcp::address(*number) == follower.address);
     let number = number.expect("the node is one of the machines");
     segment.set_cable(number, false);
-    observer.wait("the board is missed", || observer.ready_machines().len() == 1);
+    observer.wait("the node is down", || observer.ready_machines().len() == 1);
     std::thread::sleep(Duration::from_secs(5));
     segment.set_cable(number, true);
     observer.wait_for_machines(2);

@@ -24,7 +24,7 @@ pub fn good() -> PathBuf {
 
 /// The good update with another header, signed by `key`.
 pub fn good_with(path: &Path, key: &SecretKey, change: impl FnOnce(&mut Header)) {
-    let mut file = File::open(good()).expect("the good update is there");
+    let mut file = File::open(good()).expect("the valid update exists");
     let mut header = peek_head(&mut file).expect("an update");
     change(&mut header);
     let mut out = BufWriter::new(File::create(path).expect("a file"));
@@ -37,9 +37,9 @@ pub fn good_with(path: &Path, key: &SecretKey, change: impl FnOnce(&mut Header))
 pub fn with_words(path: &Path, words: &str) {
     let slot = slot_with(path, words);
     let mut body = GzEncoder::new(Vec::new(), Compression::fast());
-    body.write_all(&slot).expect("there is memory");
-    let body = body.finish().expect("there is memory");
-    let header = peek_head(&mut File::open(good()).expect("the good update is there"));
+    body.write_all(&slot).expect("an in-memory write");
+    let body = body.finish().expect("an in-memory write");
+    let header = peek_head(&mut File::open(good()).expect("the valid update exists"));
     let header = header.expect("an update");
     let header = Header { slot: content(&slot), body: content(&body), ..header };
     let mut out = BufWriter::new(File::create(path).expect("a file"));
@@ -56,7 +56,7 @@ pub fn our_key() -> SecretKey {
 
 /// An untrusted key.
 pub fn strangers_key() -> SecretKey {
-    KeyPair::generate_unencrypted_keypair().expect("there is randomness").sk
+    KeyPair::generate_unencrypted_keypair().expect("random bytes").sk
 }
 
 /// The image's first slot with other kernel arguments.

@@ -65,7 +65,7 @@ impl Bench {
 
     /// Runs `bramble os update` to completion.
     fn update(&self, arguments: &[&str], file: &std::path::Path) -> Output {
-        let file = file.to_str().expect("a path of plain letters");
+        let file = file.to_str().expect("a UTF-8 path");
         self.observer.try_bramble(&[&["os", "update"], arguments, &[file]].concat())
     }
 
@@ -76,7 +76,7 @@ impl Bench {
         file: &std::path::Path,
         mut look: impl FnMut(&mut Machine),
     ) -> Output {
-        let file = file.to_str().expect("a path of plain letters");
+        let file = file.to_str().expect("a UTF-8 path");
         let Self { board, observer, .. } = self;
         let begun = Instant::now();
         thread::scope(|scope| {
@@ -102,12 +102,12 @@ impl Bench {
     fn status(&self) -> Value {
         let path = format!("/bramble/os?node={}", self.node.id);
         let mut status = None;
-        self.observer.wait("the board is a member and says what it runs", || {
+        self.observer.wait("the node is a member and reports its OS", || {
             let nodes = self.observer.ready_machines();
             status = self.observer.get(&path);
             status.is_some() && nodes.iter().any(|node| node.id == self.node.id)
         });
-        status.expect("it was waited for")
+        status.expect("the wait succeeded")
     }
 
     /// Asserts that the node is an active member and has committed `slot`.
@@ -117,7 +117,7 @@ impl Bench {
         assert_eq!(default_slot(self.board.card()), slot, "{status}");
         assert_eq!(status["slot"], slot.to_string(), "{status}");
         assert_eq!(status["is_trial"], false, "{status}");
-        self.observer.wait("the board takes tasks", || {
+        self.observer.wait("the node takes tasks", || {
             let node = self.observer.get(&format!("/nodes/{}", self.node.id)).unwrap_or_default();
             node["Spec"]["Availability"] == "active"
         });
@@ -127,7 +127,7 @@ impl Bench {
 
 fn default_slot(card: &Card) -> Slot {
     let bytes = card.read_file(SETTINGS, "autoboot.txt").expect("there is an autoboot.txt");
-    Autoboot::parse(&bytes).expect("autoboot.txt is whole").default
+    Autoboot::parse(&bytes).expect("autoboot.txt is intact").default
 }
 
 fn slot_bytes(card: &Card, slot: Slot) -> Vec<u8> {
@@ -159,13 +159,13 @@ fn a_good_update_is_committed_after_a_healthy_minute_and_untrusted_or_older_ones
     let output = bench.roll_out(&good(), |board| {
         if board.slot() == Slot::B && tried.is_none() {
             tried = Some(Instant::now());
-            assert_eq!(default_slot(board.card()), Slot::A, "a trial is not kept before it began");
+            assert_eq!(default_slot(board.card()), Slot::A, "the trial was committed too early");
         }
     });
     println!("{}", both(&output));
     assert!(output.status.success(), "{}", both(&output));
     let took = tried.expect("the other slot was booted").elapsed();
-    assert!(took >= HEALTHY, "it was kept after {took:?}");
+    assert!(took >= HEALTHY, "committed after {took:?}");
     let status = bench.runs(Slot::B);
     assert_eq!((&status["staged"], &status["failure"]), (&Value::Null, &Value::Null), "{status}");
     assert_eq!(status["backend"], "firmware");
@@ -204,7 +204,7 @@ fn refuses(bench: &Bench, file: &std::path::Path, reason: &str) {
     assert_eq!(output.status.code(), Some(1), "{}", both(&output));
     assert!(both(&output).contains(reason), "{}", both(&output));
     assert!(slot_bytes(card, running.other()) == before, "nothing is written");
-    assert_eq!(bench.runs(running)["staged"], staged, "what was sent before is as good as ever");
+    assert_eq!(bench.runs(running)["staged"], staged, "the staged update is still valid");
 }
 
 #[test]
@@ -267,10 +267,10 @@ fn a_node_rejoins_after_a_power_cut_at_any_step_of_an_update() {
     assert!(output.status.success(), "{}", both(&output));
     bench.board.cut_power();
     bench.board.boot();
-    assert!(bench.runs(Slot::A)["staged"].is_string(), "what was sent is still there");
+    assert!(bench.runs(Slot::A)["staged"].is_string(), "the update is still staged");
 
     cut_while_arming(&mut bench);
-    assert!(cut_and_given_up(&mut bench, cut_on_trial), "the board was on trial");
+    assert!(cut_and_given_up(&mut bench, cut_on_trial), "the node was on trial");
 
     // Cut at the commit, before the node reports it.
     let mut is_cut = false;
@@ -291,7 +291,7 @@ fn a_node_rejoins_after_a_power_cut_at_any_step_of_an_update() {
 
 fn cut_while_writing(bench: &mut Bench) {
     let file = good();
-    let file = file.to_str().expect("a path of plain letters");
+    let file = file.to_str().expect("a UTF-8 path");
     let Bench { board, observer, .. } = bench;
     let start = board.card().extent(Slot::B.partition()).start + (32 << 20);
     let before = board.card().read_bytes(start, 4096);

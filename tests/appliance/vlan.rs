@@ -28,7 +28,7 @@ fn nodes_on_a_vlan_discover_each_other_but_not_an_untagged_node() {
     beside.wait_for(FOUNDING, BOOT * 3);
     let founders = || tagged.iter().filter(|board| board.console().says(FOUNDING)).count();
     let story = || tagged.iter().map(|board| board.console().tail()).collect();
-    crate::command::wait_for("one board of the VLAN joins the other", BOOT, story, || {
+    crate::command::wait_for("one node of the VLAN joins the other", BOOT, story, || {
         tagged.iter().any(|board| board.console().says(JOINED)) && founders() == 1
     });
     assert!(!beside.says(JOINED), "{}", beside.tail());

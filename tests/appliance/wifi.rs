@@ -221,7 +221,7 @@ impl Lab {
         pids.parse().unwrap_or_else(|_| panic!("expected one supplicant: {pids}"))
     }
 
-    /// Waits until the node answers over the air, at the address that it leased there.
+    /// Waits until the node responds over Wi-Fi at its leased address.
     fn expect_connection(&self) {
         self.wait_until("busybox ping -c 1 -W 1 -I wlan1 10.88.0.2");
     }

@@ -54,7 +54,7 @@ impl Drop for Board {
 impl Boards {
     /// Starts `count` nodes that are not in a cluster.
     pub fn started(count: usize) -> Self {
-        let folder = TempDir::new().expect("a folder");
+        let folder = TempDir::new().expect("a directory");
         let running = (0..count).map(|_| None).collect();
         let mut boards = Self { fabric: Fabric::default(), folder, running };
         for number in 0..count {
@@ -72,7 +72,7 @@ impl Boards {
         boards
     }
 
-    /// Where a node keeps its log.
+    /// The directory of a node's log.
     pub fn folder(&self, number: usize) -> PathBuf {
         self.folder.path().join(number.to_string())
     }
@@ -122,26 +122,26 @@ impl Boards {
 
     /// A node's consensus.
     pub fn consensus(&self, number: usize) -> &Consensus {
-        &self.running[number].as_ref().expect("the board runs").consensus
+        &self.running[number].as_ref().expect("the node runs").consensus
     }
 
     /// A node's consensus handle and runtime.
     pub fn door(&self, number: usize) -> (Consensus, Handle) {
-        let board = self.running[number].as_ref().expect("the board runs");
+        let board = self.running[number].as_ref().expect("the node runs");
         let runtime = board.runtime.as_ref().expect("it has a runtime");
         (board.consensus.clone(), runtime.handle().clone())
     }
 
     fn run<T>(&self, number: usize, work: impl Future<Output = T>) -> T {
-        let board = self.running[number].as_ref().expect("the board runs");
+        let board = self.running[number].as_ref().expect("the node runs");
         board.runtime.as_ref().expect("it has a runtime").block_on(work)
     }
 
     /// Bootstraps a cluster.
     pub fn found(&self, number: usize) {
         let outcomes = self.run(number, self.consensus(number).found(vec![founding(number)]));
-        for outcome in outcomes.expect("the cluster is founded") {
-            outcome.expect("the founding is accepted");
+        for outcome in outcomes.expect("the cluster is bootstrapped") {
+            outcome.expect("the bootstrap is accepted");
         }
     }
 
@@ -153,7 +153,7 @@ impl Boards {
 
     /// Creates a service through a node, and panics on failure.
     pub fn create(&self, number: usize, service: usize) {
-        let outcome = self.propose(number, creation(service)).expect("it is agreed");
+        let outcome = self.propose(number, creation(service)).expect("it is committed");
         outcome.expect("it is applied");
     }
 
@@ -170,7 +170,7 @@ impl Boards {
     /// Makes a node the only manager.
     pub fn go_on_alone(&self, number: usize) {
         let alone = self.run(number, self.consensus(number).go_on_alone());
-        alone.expect("it goes on alone");
+        alone.expect("it forces a new cluster");
     }
 
     /// A node's cluster state.
@@ -197,7 +197,7 @@ impl Boards {
             found = self.leader();
             found.is_some()
         });
-        found.expect("just found")
+        found.expect("the wait succeeded")
     }
 
     /// Waits until a condition is true on each of these nodes.
@@ -208,7 +208,7 @@ impl Boards {
         holds: impl Fn(&ClusterState, &Leadership) -> bool,
     ) {
         for number in boards {
-            wait_until(&format!("board {number}: {what}"), || {
+            wait_until(&format!("node {number}: {what}"), || {
                 holds(&self.state(number), &self.leadership(number))
             });
         }
@@ -241,7 +241,7 @@ impl Boards {
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        assert!(began.elapsed() < PATIENCE, "timed out after {PATIENCE:?}: {what}");
         std::thread::sleep(Duration::from_millis(2));
     }
 }
@@ -288,7 +288,7 @@ pub fn creation(service: usize) -> Command {
     Command::CreateService { id: service_id(service), spec: Box::new(spec) }
 }
 
-/// The id of that service.
+/// The ID of the service that [`creation`] creates.
 pub fn service_id(service: usize) -> ServiceId {
     ServiceId::from_random(1_000 + service as u128)
 }

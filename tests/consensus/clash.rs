@@ -86,7 +86,7 @@ fn clash(rounds: usize, mut strike: impl FnMut(&mut Boards, &Office, usize)) {
     boards.await_leader();
     let acknowledged = office.acknowledged.lock().unwrap().clone();
     println!("{} writes were acknowledged", acknowledged.len());
-    assert!(acknowledged.len() > 50, "{} writes are too few to say anything", acknowledged.len());
+    assert!(acknowledged.len() > 50, "{} writes are too few for a valid test", acknowledged.len());
     let state = boards.await_agreement(0..3);
     assert_eq!(missing(&state, acknowledged), BTreeSet::new(), "acknowledged and lost");
 }

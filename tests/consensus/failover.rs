@@ -33,7 +33,7 @@ fn a_disconnected_leader_steps_down_and_is_replaced() {
     let leader = boards.await_leader();
     boards.fabric.cut(node(leader));
     let began = Instant::now();
-    wait_until("the old leader knows", || !boards.leadership(leader).is_leader_here);
+    wait_until("the old leader steps down", || !boards.leadership(leader).is_leader_here);
     println!("the cut leader stopped leading after {:?}", began.elapsed());
     wait_until("there is another", || boards.leader().is_some_and(|it| it != leader));
     println!("a cut leader was replaced after {:?}", began.elapsed());
@@ -115,14 +115,14 @@ fn a_graceful_leader_shutdown_leaves_no_leadership_gap() {
     boards.await_leader();
     let killed = began.elapsed();
     println!("replaced after a shutdown: {in_order:?}, after a kill: {killed:?}");
-    assert!(in_order < killed, "nobody waited for an election");
+    assert!(in_order < killed, "the handover needs no election timeout");
 }
 
 #[test]
 fn nodes_keep_their_leader_when_latency_exceeds_the_heartbeat_interval() {
     let boards = Boards::managing(3);
     (0..3).for_each(|board| boards.fabric.delay(node(board), Duration::from_millis(60)));
-    wait_until("one leads for three seconds", || {
+    wait_until("the leader is stable for 3 s", || {
         let leader = boards.await_leader();
         (0..30).all(|_| {
             std::thread::sleep(Duration::from_millis(100));

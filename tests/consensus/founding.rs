@@ -10,7 +10,7 @@ use crate::board::{Boards, founding, missing, wait_until};
 fn a_bootstrap_node_leads_commits_and_recovers_its_state() {
     let mut boards = Boards::started(1);
     assert!(boards.consensus(0).is_dormant());
-    assert!(!boards.folder(0).exists(), "a dormant board has nothing on its disk");
+    assert!(!boards.folder(0).exists(), "a dormant node has nothing on its disk");
     boards.found(0);
     let began = Instant::now();
     for service in 0..100 {
@@ -79,7 +79,7 @@ fn corruption_before_the_tail_stops_the_node_and_a_torn_tail_does_not() {
     let mut damaged = sound.clone();
     damaged[end / 2] ^= 0x10;
     std::fs::write(&path, &damaged).expect("written");
-    let refused = boards.try_start(0).expect_err("it does not guess");
+    let refused = boards.try_start(0).expect_err("corruption is an error");
     assert!(matches!(refused, StartError::Log(LogError::Damaged { .. })), "{refused}");
 
     let mut torn = sound.clone();

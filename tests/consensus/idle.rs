@@ -12,7 +12,7 @@ use crate::board::Boards;
 /// Every file below a directory, with its contents and modification time.
 fn files(folder: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
     let mut found = BTreeMap::new();
-    for entry in fs::read_dir(folder).expect("a folder") {
+    for entry in fs::read_dir(folder).expect("a directory") {
         let path = entry.expect("an entry").path();
         if path.is_dir() {
             found.extend(files(&path));
@@ -33,7 +33,7 @@ fn an_idle_cluster_writes_nothing() {
     let before: Vec<_> = (0..3).map(|board| files(&boards.folder(board))).collect();
     std::thread::sleep(Duration::from_secs(5));
     for (board, before) in before.into_iter().enumerate() {
-        assert!(files(&boards.folder(board)) == before, "board {board} wrote");
+        assert!(files(&boards.folder(board)) == before, "node {board} wrote");
     }
-    assert_eq!(boards.leader(), Some(leader), "and nobody else came to lead");
+    assert_eq!(boards.leader(), Some(leader), "the leader is unchanged");
 }

@@ -23,14 +23,14 @@ fn a_leader_without_a_quorum_rejects_writes_immediately_and_still_serves_reads()
     for other in (0..3).filter(|it| *it != leader) {
         boards.kill(other);
     }
-    wait_until("it knows that it is alone", || {
+    wait_until("it detects the lost quorum", || {
         boards.leadership(leader).reachable.len() == 1 && boards.leadership(leader).leader.is_none()
     });
     assert_no_quorum(&boards, leader, 2);
     let age = boards.leadership(leader).state_age();
     std::thread::sleep(Duration::from_millis(300));
     assert!(boards.leadership(leader).state_age() >= age + Duration::from_millis(300));
-    assert!(missing(&boards.state(leader), [1]).is_empty(), "reads go on");
+    assert!(missing(&boards.state(leader), [1]).is_empty(), "reads still work");
     let other = (leader + 1) % 3;
     boards.start(other);
     let began = Instant::now();
@@ -51,11 +51,11 @@ fn a_follower_without_a_quorum_rejects_writes_immediately() {
     for other in (0..3).filter(|it| *it != alone) {
         boards.kill(other);
     }
-    wait_until("it knows that it is alone", || {
+    wait_until("it detects the lost quorum", || {
         boards.leadership(alone).reachable.len() == 1 && boards.leadership(alone).leader.is_none()
     });
     assert_no_quorum(&boards, alone, 2);
-    assert!(missing(&boards.state(alone), [1]).is_empty(), "reads go on");
+    assert!(missing(&boards.state(alone), [1]).is_empty(), "reads still work");
     assert!(boards.leadership(alone).state_age() > Duration::ZERO);
 }
 
@@ -111,16 +111,16 @@ fn a_surviving_manager_forces_a_new_cluster_and_readmits_returning_nodes() {
     for other in [leader, returning] {
         boards.kill(other);
     }
-    wait_until("it knows that it is alone", || boards.leadership(alone).leader.is_none());
+    wait_until("it detects the lost quorum", || boards.leadership(alone).leader.is_none());
     boards.go_on_alone(alone);
     assert_eq!(boards.await_leader(), alone);
     boards.create(alone, 2);
     boards.kill(alone);
     boards.start(alone);
-    assert_eq!(boards.await_leader(), alone, "it stays so over a restart");
+    assert_eq!(boards.await_leader(), alone, "this survives a restart");
     assert!(missing(&boards.state(alone), [1, 2]).is_empty());
     boards.start(returning);
-    wait_until("it has heard that it manages no more", || boards.consensus(returning).is_dormant());
+    wait_until("it detects its removal as a manager", || boards.consensus(returning).is_dormant());
     boards.change_voters(alone, [alone, returning]).expect("the voters changed");
     assert!(missing(&boards.await_agreement([alone, returning]), [1, 2]).is_empty());
 }
@@ -141,7 +141,7 @@ fn a_worker_proposes_through_any_reachable_manager() {
     for other in (0..3).filter(|it| *it != leader && *it != successor) {
         boards.kill(other);
     }
-    wait_until("it knows that it is alone", || {
+    wait_until("it detects the lost quorum", || {
         boards.leadership(successor).leader.is_none()
             && boards.leadership(successor).reachable.len() == 1
     });

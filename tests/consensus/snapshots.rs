@@ -19,7 +19,7 @@ pub(crate) fn write_much(boards: &Boards, through: usize) {
         let all = futures_util::future::join_all(proposals);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         for outcomes in runtime.expect("a runtime").block_on(all) {
-            outcomes.expect("it is agreed").pop().expect("an outcome").expect("it is applied");
+            outcomes.expect("it is committed").pop().expect("an outcome").expect("it is applied");
         }
     }
     let path = boards.folder(through).join("snapshot/snapshot");
@@ -38,7 +38,7 @@ fn a_new_member_gets_the_snapshot_and_the_rest_of_the_log() {
     boards.change_voters(0, 0..2).expect("the voters changed");
     let state = boards.await_agreement(0..2);
     assert!(missing(&state, 0..301).is_empty());
-    assert!(boards.folder(1).join("snapshot/snapshot").exists(), "it came as a snapshot");
+    assert!(boards.folder(1).join("snapshot/snapshot").exists(), "a snapshot was installed");
     // Both nodes can restart from their stored state.
     boards.create(1, 301);
     for board in 0..2 {
@@ -67,13 +67,13 @@ fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
         });
         let id = DocumentId::from_random(number.into());
         let outcome = boards.propose(0, Command::CreateDocument { id, spec });
-        outcome.expect("it is agreed").expect("it is applied");
+        outcome.expect("it is committed").expect("it is applied");
     }
     write_much(&boards, 0);
     boards.change_voters(0, 0..2).expect("the voters changed");
     boards.await_agreement(0..2);
     let snapshot = std::fs::metadata(boards.folder(1).join("snapshot/snapshot"));
-    assert!(snapshot.expect("it came as a snapshot").len() > 6_000_000);
+    assert!(snapshot.expect("a snapshot was installed").len() > 6_000_000);
     assert_eq!(boards.state(1).documents(), boards.state(0).documents());
 }
 
@@ -88,7 +88,7 @@ fn a_corrupt_snapshot_stops_the_node() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&path, &bytes).expect("written");
-    let refused = boards.try_start(0).expect_err("it does not guess");
+    let refused = boards.try_start(0).expect_err("corruption is an error");
     assert_eq!(refused.to_string(), "cannot open the Raft snapshot");
 }
 
@@ -99,6 +99,6 @@ fn a_missing_snapshot_is_corruption_rather_than_a_transient_error() {
     write_much(&boards, 0);
     boards.shut_down(0);
     std::fs::remove_dir_all(boards.folder(0).join("snapshot")).expect("removed");
-    let refused = boards.try_start(0).expect_err("what the snapshot held is nowhere else");
+    let refused = boards.try_start(0).expect_err("the log cannot replace the snapshot");
     assert!(refused.is_damage(), "{refused}");
 }

@@ -21,7 +21,7 @@ impl Disk {
         Self::mount(folder, &["-t", "tmpfs", "-o", "size=24m", "tmpfs"])
     }
 
-    /// ext4 with 4 KiB blocks, as on a card, in a file.
+    /// A file-backed ext4 file system with 4 KiB blocks, as on an SD card.
     fn ext4(folder: &Path, file: &Path) -> Self {
         let empty = fs::File::create(file).expect("a file");
         empty.set_len(300 * 1024 * 1024).expect("a large one");
@@ -31,21 +31,21 @@ impl Disk {
     }
 
     fn mount(folder: &Path, arguments: &[&str]) -> Self {
-        fs::create_dir_all(folder).expect("a folder to mount on");
+        fs::create_dir_all(folder).expect("a mount point");
         let mounted = Command::new("mount").args(arguments).arg(folder).status();
         let is_mounted = mounted.expect("there is a `mount` command").success();
         assert!(is_mounted, "this test mounts a file system, so run it as root");
         Self(folder.to_owned())
     }
 
-    /// Bytes that its block device has written.
+    /// The number of bytes written to its block device.
     fn written(&self) -> u64 {
         let mounts = fs::read_to_string("/proc/self/mounts").expect("the mounts");
         let folder = self.0.to_str().expect("a name");
         let line = mounts.lines().find(|line| line.split(' ').nth(1) == Some(folder));
         let device = line.and_then(|line| line.split(' ').next()).expect("it is mounted");
         let name = Path::new(device).file_name().expect("a device").to_str().expect("a name");
-        let counts = fs::read_to_string(format!("/sys/block/{name}/stat")).expect("its counts");
+        let counts = fs::read_to_string(format!("/sys/block/{name}/stat")).expect("its statistics");
         let sectors = counts.split_whitespace().nth(6).and_then(|count| count.parse::<u64>().ok());
         sectors.expect("a number") * 512
     }
@@ -72,21 +72,21 @@ fn a_full_disk_rejects_writes_with_a_clear_error_until_space_is_freed() {
     boards.found(0);
     boards.create(0, 1);
     let filler = folder.join("filler");
-    fs::write(&filler, vec![7; 10 * 1024 * 1024]).expect("some room is taken");
+    fs::write(&filler, vec![7; 10 * 1024 * 1024]).expect("space is allocated");
     // Free space is cached for a second.
     let full = ProposeError::DiskFull { node: node(0) };
     wait_until("it is noticed", || boards.propose(0, creation(0)) == Err(full.clone()));
     let text = full.to_string();
     assert!(text.starts_with("the disk of node 0000000000000000000000000 is full"), "{text}");
-    assert!(boards.leadership(0).is_leader_here, "it goes on leading");
+    assert!(boards.leadership(0).is_leader_here, "it remains the leader");
     // A restart needs no free space.
     let rest = fill(&folder);
     boards.kill(0);
     boards.start(0);
     wait_until("it leads again", || boards.leadership(0).is_leader_here);
     assert!(missing(&boards.state(0), [1]).is_empty());
-    fs::remove_file(&filler).expect("there is room again");
-    fs::remove_file(rest).expect("there is room again");
+    fs::remove_file(&filler).expect("there is free space again");
+    fs::remove_file(rest).expect("there is free space again");
     wait_until("it is noticed", || boards.propose(0, creation(2)).is_ok());
     boards.kill(0);
 }
@@ -105,8 +105,8 @@ fn a_leader_with_a_full_disk_transfers_leadership_transparently() {
     });
     let leader = boards.await_leader();
     boards.create(0, 2);
-    assert!(missing(&boards.await_agreement(0..3), 1..3).is_empty(), "the full board follows");
-    assert_eq!(boards.await_leader(), leader, "it keeps the lead");
+    assert!(missing(&boards.await_agreement(0..3), 1..3).is_empty(), "the full node follows");
+    assert_eq!(boards.await_leader(), leader, "it remains the leader");
     boards.kill(0);
 }
 
@@ -127,7 +127,7 @@ fn removals_and_failover_work_with_every_disk_full() {
     });
     let remove = |boards: &Boards, through: usize, service: usize| {
         let removal = Change::RemoveService { id: service_id(service) };
-        boards.propose(through, removal).expect("it is agreed").expect("it is applied");
+        boards.propose(through, removal).expect("it is committed").expect("it is applied");
     };
     remove(&boards, 1, 0);
     let lost = boards.await_leader();
@@ -163,9 +163,9 @@ fn a_log_uses_its_reserve_and_reallocates_it_when_space_is_freed() {
     boards.start(0);
     wait_until("it leads again", || boards.leadership(0).is_leader_here);
     assert_eq!(describe(&boards, 0), Err(full));
-    fs::remove_file(filler).expect("there is room again");
+    fs::remove_file(filler).expect("there is free space again");
     for time in 0..agreed {
-        describe(&boards, time).expect("it is agreed").expect("it is applied");
+        describe(&boards, time).expect("it is committed").expect("it is applied");
     }
     boards.kill(0);
 }

@@ -18,13 +18,13 @@ fn a_removed_voter_erases_its_log_and_can_rejoin() {
     let others: Vec<usize> = (0..3).filter(|it| *it != demoted).collect();
     boards.change_voters(leader, others.clone()).expect("the voters changed");
     wait_until("it is dormant", || boards.consensus(demoted).is_dormant());
-    wait_until("it has forgotten", || boards.state(demoted).cluster().is_none());
+    wait_until("it has erased its log", || boards.state(demoted).cluster().is_none());
     assert!(!boards.folder(demoted).join("snapshot").exists());
     let kept: u64 = fs::read_dir(boards.folder(demoted).join("log"))
-        .expect("the log's folder")
+        .expect("the log's directory")
         .map(|file| file.expect("a file").metadata().expect("its size").len())
         .sum();
-    assert!(kept <= 256 * 1024, "no more than a vote is kept, but {kept} bytes");
+    assert!(kept <= 256 * 1024, "expected only a vote, found {kept} bytes");
     boards.create(demoted, 2);
     boards.change_voters(leader, 0..3).expect("the voters changed");
     let state = boards.await_agreement(0..3);
@@ -61,7 +61,7 @@ fn new_voters_keep_their_log_if_the_bootstrap_node_becomes_unreachable_while_add
     assert!((1..3).all(|other| !boards.consensus(other).is_dormant()));
     boards.fabric.speed_up(node(0));
     boards.fabric.heal(node(0));
-    wait_until("it takes a change", || boards.propose(0, creation(20)).is_ok());
+    wait_until("it accepts a write", || boards.propose(0, creation(20)).is_ok());
     assert!(missing(&boards.await_agreement(0..3), 0..=20).is_empty());
 }
 
@@ -101,7 +101,7 @@ fn a_readmitted_bootstrap_node_does_not_become_leader_from_its_log_prefix() {
     let (consensus, runtime) = boards.door(leader);
     let all = (0..3).map(node).collect();
     let taking_in = runtime.spawn(async move { consensus.change_voters(all).await });
-    wait_until("it has the beginning", || boards.leadership(0).voters == [node(0)].into());
+    wait_until("it has a log prefix", || boards.leadership(0).voters == [node(0)].into());
     boards.fabric.cut(node(0));
     for is_restarted in [false, true] {
         if is_restarted {
@@ -110,7 +110,7 @@ fn a_readmitted_bootstrap_node_does_not_become_leader_from_its_log_prefix() {
         }
         std::thread::sleep(ELECTION.1 * 4);
         let seen = boards.leadership(0);
-        assert_eq!(seen.voters, [node(0)].into(), "it still has no more");
+        assert_eq!(seen.voters, [node(0)].into(), "its log has not grown");
         assert!(seen.leader != Some(node(0)) && seen.term <= term, "{seen:?}");
     }
     boards.fabric.heal(node(0));
@@ -118,7 +118,7 @@ fn a_readmitted_bootstrap_node_does_not_become_leader_from_its_log_prefix() {
     let _ = runtime.block_on(taking_in).expect("it ended");
     wait_until("it is a manager again", || boards.change_voters(leader, 0..3).is_ok());
     assert!(missing(&boards.await_agreement(0..3), 0..ITEMS).is_empty());
-    assert_eq!(boards.leadership(leader).term, term, "nobody else led");
+    assert_eq!(boards.leadership(leader).term, term, "the leader is unchanged");
 
     // The node is now eligible for election like any other.
     boards.kill(3 - leader);
@@ -210,7 +210,7 @@ fn an_unreachable_node_does_not_become_a_voter() {
     boards.found(0);
     boards.fabric.cut(node(1));
     let began = Instant::now();
-    let refused = boards.change_voters(0, 0..2).expect_err("it does not answer");
+    let refused = boards.change_voters(0, 0..2).expect_err("it does not respond");
     assert!(matches!(refused, VotersError::Lagging { .. }), "{refused}");
     assert!(began.elapsed() < Duration::from_secs(30));
     boards.create(0, 1);
@@ -226,9 +226,9 @@ fn a_node_erases_its_log_after_an_aborted_promotion() {
     let boards = Boards::started(3);
     boards.found(0);
     boards.fabric.cut(node(2));
-    boards.change_voters(0, 0..3).expect_err("one does not answer");
+    boards.change_voters(0, 0..3).expect_err("one does not respond");
     wait_until("the other has the log", || boards.state(1).cluster().is_some());
-    wait_until("it has forgotten", || boards.state(1).cluster().is_none());
+    wait_until("it has erased its log", || boards.state(1).cluster().is_none());
     assert!(boards.consensus(1).is_dormant());
     assert_eq!(boards.leadership(0).voters, [node(0)].into());
     boards.create(0, 1);
@@ -260,6 +260,6 @@ fn only_the_leader_changes_the_voters() {
     let refused = boards.change_voters(follower, 0..2).expect_err("it does not lead");
     assert!(matches!(refused, VotersError::NotLeader), "{refused}");
     let leader = boards.await_leader();
-    let refused = boards.change_voters(leader, []).expect_err("nobody would vote");
+    let refused = boards.change_voters(leader, []).expect_err("the voter set is empty");
     assert!(matches!(refused, VotersError::Nobody), "{refused}");
 }

@@ -22,7 +22,7 @@ fn openssl(arguments: &[&str]) {
 /// Extracts a node's certificate and key from its disk.
 fn stolen_from(lab: &Lab, board: u8, folder: &Path) -> (PathBuf, PathBuf) {
     let peering = lab.folder().join(board.to_string()).join("data/peering");
-    let membership = fs::read(peering.join("membership")).expect("the board is a member");
+    let membership = fs::read(peering.join("membership")).expect("the node is a member");
     // Two DER sequences with two-byte lengths: the CA certificate, then the node's.
     let start = |from: usize| {
         let begins = membership[from..].windows(2).position(|bytes| bytes == [0x30, 0x82]);
@@ -32,7 +32,7 @@ fn stolen_from(lab: &Lab, board: u8, folder: &Path) -> (PathBuf, PathBuf) {
         at + 4 + usize::from(membership[at + 2]) * 256 + usize::from(membership[at + 3])
     };
     let own = start(end(start(0)));
-    let identity = fs::read(peering.join("identity")).expect("the board has an identity");
+    let identity = fs::read(peering.join("identity")).expect("the node has an identity");
     let marked = identity.windows(4).position(|bytes| bytes == [0x04, 0x22, 0x04, 0x20]);
     let secret = marked.expect("an Ed25519 key") + 4;
     // PKCS #8 version 1, which every tool can read.
@@ -60,7 +60,7 @@ impl Stream {
     }
 
     fn has_ended(&mut self) -> bool {
-        self.0.try_wait().expect("it is a child").is_some()
+        self.0.try_wait().expect("a child process").is_some()
     }
 }
 
@@ -82,11 +82,11 @@ fn looks_on(lab: &Lab, computer: &Computer) {
     terminal.args(["-qec", &format!("stty rows 30 cols 100; {top}"), "/dev/null"]);
     terminal.env("TERM", "xterm").stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut looking = terminal.spawn().expect("these tests need `script`");
-    lab.wait("a key ends it", || {
+    lab.wait("a key press quits it", || {
         let typed = looking.stdin.as_mut().expect("a pipe").write_all(b"q");
         typed.is_err() || looking.try_wait().expect("a child").is_some()
     });
-    let shown = looking.wait_with_output().expect("it has ended");
+    let shown = looking.wait_with_output().expect("it has exited");
     let text = String::from_utf8_lossy(&shown.stdout);
     assert!(shown.status.success() && text.contains("board4") && text.contains("web"), "{text}");
 }
@@ -120,23 +120,23 @@ fn client_credentials_work_until_they_are_revoked() {
     let computer = Computer::beside(&lab);
     let said = computer.gets(&lab, "laptop", &[]);
     assert!(said.contains("docker context create laptop --docker \"host=tcp://10.67.0."), "{said}");
-    lab.wait("the board lets the computer in", || computer.gets_in(1, "laptop"));
+    lab.wait("the node accepts the client", || computer.gets_in(1, "laptop"));
     computer.follow(&said, "docker context create");
     computer.follow(&said, "docker context use");
     assert!(computer.follow(&said, "docker node ls").contains("board3"));
     for board in 1..=4 {
-        lab.wait("the board lets the computer in", || computer.gets_in(board, "laptop"));
+        lab.wait("the node accepts the client", || computer.gets_in(board, "laptop"));
         let listed = computer.try_docker(board, "laptop", &["node", "ls"]);
         assert!(listed.status.success() && both(&listed).contains("board3"), "{}", both(&listed));
     }
     ip(&lab.folder().join("net/4"), &["address", "add", "10.67.0.77/24", "dev", "eth0"]);
-    lab.wait("the board is known by its new address", || {
+    lab.wait("the node is reachable at its new address", || {
         computer.try_docker(77, "laptop", &["node", "ls"]).status.success()
     });
     let create = ["service", "create", "--name", "web", "--network", "host", "whoami"];
     let created = computer.try_docker(2, "laptop", &create);
     assert!(created.status.success(), "{}", both(&created));
-    lab.wait("its log is read from elsewhere", || {
+    lab.wait("its log is read remotely", || {
         let logs = computer.try_docker(4, "laptop", &["service", "logs", "web"]);
         both(&logs).contains("listening on 0.0.0.0:8000")
     });
@@ -149,9 +149,9 @@ fn client_credentials_work_until_they_are_revoked() {
     let mut streams: Vec<Stream> =
         (1..=4).map(|board| Stream::start(computer.docker(board, "laptop", &["events"]))).collect();
     std::thread::sleep(std::time::Duration::from_secs(1));
-    assert!(!streams.iter_mut().any(Stream::has_ended), "events have no end");
+    assert!(!streams.iter_mut().any(Stream::has_ended), "the event stream stays open");
     lab.bramble(&["cluster", "access", "rm", "laptop"]);
-    let took = lab.wait("every board refuses it, and its streams have ended", || {
+    let took = lab.wait("every node refuses it, and its streams have ended", || {
         (1..=4).all(|board| !computer.gets_in(board, "laptop"))
             && streams.iter_mut().all(Stream::has_ended)
     });
@@ -163,11 +163,11 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
     let lab = Lab::with_whoami(3);
     let computer = Computer::beside(&lab);
     computer.gets(&lab, "guest", &["--read-only", "--days", "1"]);
-    lab.wait("the board lets the guest in", || computer.gets_in(1, "guest"));
+    lab.wait("the node accepts the credential", || computer.gets_in(1, "guest"));
     let create = ["service", "create", "--detach", "--name", "web", "--network", "host", "whoami"];
     lab.docker(1, &create);
     for board in 1..=3 {
-        lab.wait("the board lets the guest in", || computer.gets_in(board, "guest"));
+        lab.wait("the node accepts the credential", || computer.gets_in(board, "guest"));
         let read = computer.try_docker(board, "guest", &["service", "ls"]);
         assert!(read.status.success() && both(&read).contains("web"), "{}", both(&read));
         let refused = computer.try_docker(board, "guest", &["service", "rm", "web"]);
@@ -177,7 +177,7 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
             both(&refused)
         );
         let token = computer.try_docker(board, "guest", &["swarm", "join-token", "manager"]);
-        assert!(!both(&token).contains("BRMTKN"), "a token would let it in as a board");
+        assert!(!both(&token).contains("BRMTKN"), "a token would let it join as a node");
     }
 
     let (certificate, key) = (computer.folder.join("own.pem"), computer.folder.join("own-key.pem"));
@@ -200,20 +200,20 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
     let (node, node_key) = stolen_from(&lab, 2, &computer.folder);
     for board in 1..=3 {
         assert!(!computer.is_answered(board, None), "without a certificate");
-        assert!(!computer.is_answered(board, Some((&certificate, &key))), "with one of its own");
-        assert!(!computer.is_answered(board, Some((&node, &node_key))), "with a board's");
+        assert!(!computer.is_answered(board, Some((&certificate, &key))), "with a self-signed one");
+        assert!(!computer.is_answered(board, Some((&node, &node_key))), "with a node's");
     }
 
     lab.cut(3);
-    lab.wait("board 3 is lost", || {
+    lab.wait("node 3 is lost", || {
         lab.docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.Status}}"])
             .contains("board3 Down")
     });
     lab.bramble(&["cluster", "access", "rm", "guest"]);
     lab.heal(3);
-    lab.wait("the board that was away refuses it too", || !computer.gets_in(3, "guest"));
+    lab.wait("the node that was offline refuses it too", || !computer.gets_in(3, "guest"));
     lab.wait_until_whole();
-    assert!(!computer.gets_in(3, "guest"), "and goes on to");
+    assert!(!computer.gets_in(3, "guest"), "and still does");
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn a_thousand_idle_connections_do_not_block_clients() {
     let lab = Lab::up(3);
     let computer = Computer::beside(&lab);
     computer.gets(&lab, "laptop", &[]);
-    lab.wait("the board lets the computer in", || computer.gets_in(1, "laptop"));
+    lab.wait("the node accepts the client", || computer.gets_in(1, "laptop"));
     let _silent = computer.connects(1, 1_000);
     // From the same address, so its own idle connections are evicted.
     let listed = computer.try_docker(1, "laptop", &["node", "ls", "--format", "{{.Status}}"]);

@@ -64,7 +64,7 @@ fn an_application_starts_in_order_and_unhealthy_tasks_are_replaced() {
     let before = current(&lab);
     let container = healthy.trim();
     lab.docker(1, &["exec", container, "busybox", "rm", "/tmp/works"]);
-    lab.wait("another database takes its place", || {
+    lab.wait("the database task is replaced", || {
         current(&lab) != before && lab.running(1, "shop_db").len() == 1
     });
     let tasks =
@@ -81,23 +81,23 @@ fn follows_its_file(lab: &Lab, file: &str) {
     let mut watching = Command::new(binary())
         .args(["stack", "deploy", "--watch", "-c", file, "shop"])
         .env("DOCKER_HOST", lab.docker_host(1))
-        .stderr(fs::File::create(&said).expect("it is made"))
+        .stderr(fs::File::create(&said).expect("it is created"))
         .spawn()
         .expect("bramble starts");
-    let before = fs::read_to_string(file).expect("it is there");
+    let before = fs::read_to_string(file).expect("it exists");
     let write = |text: String| fs::write(file, text).expect("it is written");
     let runs_as = |user: &str| {
         // The two edits cause consecutive service updates.
         let text = before.replace("content: first", &format!("content: 'for {user}'"));
         write(text.replacen("    command:", &format!("    user: '{user}'\n    command:"), 1));
         let format = "{{.Spec.TaskTemplate.ContainerSpec.User}}";
-        lab.wait("the service is as its file says", || {
+        lab.wait("the service matches its file", || {
             lab.docker(1, &["service", "inspect", "-f", format, "shop_web"]).trim() == user
         });
     };
     runs_as("1000");
     write("services: [broken".to_owned());
-    lab.wait("what is broken is reported", || {
+    lab.wait("the invalid file is reported", || {
         fs::read_to_string(&said).is_ok_and(|said| said.contains("The stack was not changed."))
     });
     runs_as("1001");
@@ -105,5 +105,5 @@ fn follows_its_file(lab: &Lab, file: &str) {
     let told = Command::new("kill").args(["-INT", &process]).status().expect("kill starts");
     assert!(told.success());
     let end = watching.wait().expect("it ends");
-    assert!(end.success(), "Ctrl-C is how it ends: {end}");
+    assert!(end.success(), "Ctrl-C is a clean exit: {end}");
 }

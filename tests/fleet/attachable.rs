@@ -51,7 +51,7 @@ fn standalone_containers_reach_services_and_each_other_on_an_attachable_network(
         for (name, page) in
             [("web", "web"), ("pages", "web"), ("other", "other"), ("store", "kept")]
         {
-            lab.wait("they find each other", || finds(&lab, board, name, page));
+            lab.wait("they reach each other", || finds(&lab, board, name, page));
         }
     }
     let all = residents(&lab, 2);
@@ -59,7 +59,7 @@ fn standalone_containers_reach_services_and_each_other_on_an_attachable_network(
     assert_eq!((all.len(), addresses.len()), (3, 3), "{all:?}");
     let mut curl = lab.on_board(1, "curl");
     let page = curl.args(["--silent", "--max-time", "5", "http://10.67.0.1:8080/"]).output();
-    assert_eq!(both(&page.expect("curl")).trim(), "web", "it has a way in from outside, too");
+    assert_eq!(both(&page.expect("curl")).trim(), "web", "its published port is reachable");
 
     let refused = lab.try_docker(2, &["run", "--rm", "--network", "closed", "busybox", "true"]);
     let words = "Could not attach to network closed: rpc error: code = PermissionDenied desc = \
@@ -70,9 +70,9 @@ fn standalone_containers_reach_services_and_each_other_on_an_attachable_network(
 
     run(&lab, 1, "late", &[]);
     lab.docker(1, &["network", "connect", "--alias", "shelf", "shop", "late"]);
-    lab.wait("it is there at once", || finds(&lab, 2, "shelf", "late"));
+    lab.wait("it is reachable at once", || finds(&lab, 2, "shelf", "late"));
     lab.docker(1, &["network", "disconnect", "shop", "late"]);
-    lab.wait("and gone", || !residents(&lab, 2).iter().any(|(name, _)| name == "late"));
+    lab.wait("it is removed", || !residents(&lab, 2).iter().any(|(name, _)| name == "late"));
 
     // Attachments survive a daemon restart, and containers restart after a power loss.
     lab.crash(1);
@@ -83,6 +83,6 @@ fn standalone_containers_reach_services_and_each_other_on_an_attachable_network(
     lab.docker(1, &["service", "rm", "store"]);
     lab.docker(1, &["rm", "--force", "web", "late"]);
     lab.docker(2, &["rm", "--force", "other"]);
-    lab.wait("nobody has an address any more", || residents(&lab, 1).is_empty());
+    lab.wait("all addresses are released", || residents(&lab, 1).is_empty());
     lab.docker(1, &["network", "rm", "shop"]);
 }

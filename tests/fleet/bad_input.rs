@@ -10,7 +10,7 @@ fn refused(lab: &Lab, arguments: &[&str], words: &[&str]) {
     let said = both(&output);
     assert!(!output.status.success(), "docker {arguments:?} should fail: {said}");
     for word in words {
-        assert!(said.contains(word), "docker {arguments:?} should say `{word}`: {said}");
+        assert!(said.contains(word), "docker {arguments:?} should print `{word}`: {said}");
     }
 }
 
@@ -71,7 +71,7 @@ fn an_unschedulable_task_stays_pending_with_a_one_line_reason() {
         ],
     );
     let mut said = String::new();
-    lab.wait("the reason is told", || {
+    lab.wait("the reason is reported", || {
         said = lab.docker(
             1,
             &["service", "ps", "picky", "--no-trunc", "--format", "{{.CurrentState}}|{{.Error}}"],
@@ -97,14 +97,14 @@ fn a_malformed_archive_is_refused_and_leaves_nothing() {
         fs::write(&path, content).expect("the file is written");
         let output = lab.try_bramble(&["image", "load", path.to_str().expect("a path")]);
         assert!(!output.status.success(), "{content:?}: {}", both(&output));
-        assert!(!output.stderr.is_empty(), "it says why");
+        assert!(!output.stderr.is_empty(), "it reports the cause");
     }
     assert_eq!(lab.docker(1, &["images", "--quiet"]).trim(), "");
 }
 
 #[test]
 fn an_invalid_configuration_is_reported_and_the_daemon_does_not_start() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let config = folder.path().join("bramble.toml");
     for (text, word) in
         [("[cluster]\nkeey = 1\n", "keey"), ("[cluster]\nkey = \"abc\"\n", "64 hexadecimal digits")]
@@ -132,7 +132,7 @@ fn a_copied_card_is_reported_and_does_not_affect_other_nodes() {
     );
     lab.kill(3);
     let identity = |board: u8| lab.folder().join(board.to_string()).join("data/peering");
-    for entry in fs::read_dir(identity(2)).expect("board 2 has an identity").flatten() {
+    for entry in fs::read_dir(identity(2)).expect("node 2 has an identity").flatten() {
         fs::copy(entry.path(), identity(3).join(entry.file_name())).expect("the card is copied");
     }
     lab.start(3);
@@ -143,7 +143,7 @@ fn a_copied_card_is_reported_and_does_not_affect_other_nodes() {
         })
     });
     lab.kill(3);
-    lab.wait("the cluster goes on without the copy", || {
+    lab.wait("the cluster continues without the copy", || {
         let nodes = lab.docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]);
         nodes.contains("board1 Ready") && nodes.contains("board2 Ready")
     });

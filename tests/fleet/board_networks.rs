@@ -54,7 +54,7 @@ fn a_volume_persists_data_and_cannot_be_removed_while_in_use() {
     lab.docker(1, &["rm", "--force", "--volumes", "keeper"]);
     assert_eq!(list("dangling=true").split_whitespace().collect::<Vec<_>>(), ["films", "memory"]);
     let left = ask(&lab, &["--volume", "memory:/memory"], "cat /memory/x");
-    assert!(!left.status.success(), "memory that nobody needs is given back");
+    assert!(!left.status.success(), "an unused tmpfs is released");
     let pruned = lab.docker(1, &["volume", "prune", "--all", "--force"]);
     assert!(pruned.contains("films") && pruned.contains("memory"), "{pruned}");
 }
@@ -73,14 +73,14 @@ fn containers_on_one_node_resolve_each_other_and_publish_ports() {
     let answers = |network: &str, host: &str, port: u16, name: &str| {
         on(network, host, port).lines().any(|line| line == name)
     };
-    lab.wait("it answers by its name", || answers("front", "web", 80, "web"));
+    lab.wait("it responds by its name", || answers("front", "web", 80, "web"));
     assert!(answers("back", "sql", 80, "db"));
-    assert!(on("back", "web", 80).contains("bad address"), "other networks have other names");
+    assert!(on("back", "web", 80).contains("bad address"), "names are scoped to a network");
     let ip = lab.docker(
         1,
         &["inspect", "--format", "{{.NetworkSettings.Networks.front.IPAddress}}", "web"],
     );
-    assert!(on("back", ip.trim(), 80).contains("timed out"), "nor do they meet");
+    assert!(on("back", ip.trim(), 80).contains("timed out"), "networks are isolated");
 
     let random = lab.docker(1, &["port", "web", "80"]);
     let random = random.lines().filter_map(|line| line.strip_prefix("0.0.0.0:"));
@@ -89,14 +89,14 @@ fn containers_on_one_node_resolve_each_other_and_publish_ports() {
     {
         assert_eq!(fetch(&lab, &format!("http://{at}/")).as_deref(), Some("web"), "{at}");
     }
-    assert_eq!(fetch(&lab, "http://10.67.0.1:8081/"), None, "that port is the board's alone");
+    assert_eq!(fetch(&lab, "http://10.67.0.1:8081/"), None, "that port is local to the node");
     assert!(answers("front", "10.67.0.1", 8080, "web"));
     let taken = ask(&lab, &["--publish", "8080:80"], "true");
     let message = "Bind for 0.0.0.0:8080 failed: port is already allocated";
     assert!(both(&taken).contains(message), "{}", both(&taken));
 
     lab.docker(1, &["network", "connect", "--alias", "shop", "back", "web"]);
-    lab.wait("it is there at once", || answers("back", "shop", 80, "web"));
+    lab.wait("it is reachable at once", || answers("back", "shop", 80, "web"));
     let refused = lab.try_docker(1, &["network", "rm", "back"]);
     assert!(both(&refused).contains("has active endpoints"), "{}", both(&refused));
     lab.docker(1, &["network", "disconnect", "back", "web"]);
@@ -107,13 +107,11 @@ fn containers_on_one_node_resolve_each_other_and_publish_ports() {
 
     let mut flush = lab.on_board(1, "nft");
     assert!(flush.args(["flush", "ruleset"]).status().expect("nft").success());
-    lab.wait("a flushed firewall is whole again", || {
-        fetch(&lab, "http://10.67.0.1:8080/").is_some()
-    });
+    lab.wait("a flushed firewall is restored", || fetch(&lab, "http://10.67.0.1:8080/").is_some());
     // Container networking survives a daemon restart.
     lab.crash(1);
-    lab.wait("names are answered again", || answers("front", "web", 80, "web"));
-    lab.wait("its ports are known to be taken", || {
+    lab.wait("names resolve again", || answers("front", "web", 80, "web"));
+    lab.wait("its ports are still reserved", || {
         both(&ask(&lab, &["--publish", "8080:80"], "true")).contains(message)
     });
     lab.docker(1, &["rm", "--force", "web", "db"]);
@@ -142,7 +140,7 @@ volumes:
 fn compose_runs_an_application_on_one_node_and_leaves_nothing() {
     let lab = with_busybox(1);
     let folder = lab.folder().join("shop");
-    std::fs::create_dir(&folder).expect("a folder");
+    std::fs::create_dir(&folder).expect("a directory");
     std::fs::write(folder.join("compose.yaml"), APPLICATION).expect("a file");
     let program = std::env::var_os("BRAMBLE_DOCKER_COMPOSE")
         .expect("BRAMBLE_DOCKER_COMPOSE names the program: use `tests/run fleet`");
@@ -156,15 +154,15 @@ fn compose_runs_an_application_on_one_node_and_leaves_nothing() {
     let before = lab.docker(1, &["network", "ls", "--quiet"]);
     compose(&["up", "--detach"]);
     let page = || fetch(&lab, "http://10.67.0.1:8000/");
-    lab.wait("the page is there", || page().as_deref() == Some("page"));
+    lab.wait("the dashboard responds", || page().as_deref() == Some("page"));
     let store = || both(&ask(&lab, &["--network", "shop_default"], &get("store", 6379)));
-    lab.wait("names lead to the store", || store().contains("kept"));
+    lab.wait("the store's name resolves", || store().contains("kept"));
     assert!(compose(&["ps"]).contains("0.0.0.0:8000->80/tcp"));
     assert!(compose(&["logs", "web"]).contains("begun"));
     compose(&["stop", "--timeout", "0"]);
     assert_eq!(page(), None);
     compose(&["start"]);
-    lab.wait("it goes on", || page().is_some());
+    lab.wait("it continues", || page().is_some());
     compose(&["down", "--volumes", "--timeout", "0"]);
     assert_eq!(lab.docker(1, &["ps", "--all", "--quiet"]), "");
     assert_eq!(lab.docker(1, &["volume", "ls", "--quiet"]), "");
@@ -182,5 +180,5 @@ fn a_container_sees_its_subnet_and_link_local_address() {
         assert!(seen.contains(expected), "{seen}");
     }
     let page = || both(&ask(&lab, &options, &get("web", 80)));
-    lab.wait("its neighbour answers by name", || page().lines().any(|line| line == "web"));
+    lab.wait("its neighbour responds by name", || page().lines().any(|line| line == "web"));
 }

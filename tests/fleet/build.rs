@@ -17,7 +17,7 @@ fn context(lab: &Lab, name: &str, files: &[(&str, &str)]) -> PathBuf {
     let folder = lab.folder().join("contexts").join(name);
     for (path, content) in files {
         let path = folder.join(path);
-        fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
+        fs::create_dir_all(path.parent().expect("a directory")).expect("a directory");
         fs::write(&path, content).expect("a file");
         let mode = if content.starts_with("#!") { 0o755 } else { 0o644 };
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("a file");
@@ -99,17 +99,20 @@ fn a_build_reports_failures_and_stops_when_its_client_disconnects() {
     for words in ["made 0\n", "no\n", "The command '/bin/sh -c echo no >&2; exit 3' returned"] {
         assert!(said.contains(words), "`{words}` is missing: {said}");
     }
-    assert!(both(&try_build(&lab, &[], &failing)).contains("Using cache"), "what was made is kept");
+    assert!(
+        both(&try_build(&lab, &[], &failing)).contains("Using cache"),
+        "finished steps are cached"
+    );
 
     let file = "FROM busybox\nRUN echo begun; sleep 1000\n";
     let endless = context(&lab, "endless", &[("Dockerfile", file)]);
     let mut client = client(&lab, &[], &endless).stdout(Stdio::null()).spawn().expect("a client");
     lab.wait("the command runs", || !lab.container_processes(1).is_empty());
     client.kill().and_then(|()| client.wait()).expect("it ends");
-    lab.wait("the command ends, too", || lab.container_processes(1).is_empty());
+    lab.wait("the command exits too", || lab.container_processes(1).is_empty());
     let mounts = format!("/proc/{}/mounts", lab.keeper(1));
     lab.wait("nothing stays mounted", || {
-        !fs::read_to_string(&mounts).expect("the board has power").contains("/build-")
+        !fs::read_to_string(&mounts).expect("the node has power").contains("/build-")
     });
 }
 

@@ -77,7 +77,7 @@ fn standalone_nodes_join_and_leave_a_cluster_manually() {
     assert_eq!(nodes(&lab, 1)[1], "board2 Ready");
 
     assert_eq!(lab.docker(2, &["swarm", "leave"]).trim(), "Node left the swarm.");
-    assert!(lab.docker(2, &["info"]).contains("Swarm: inactive"), "it answers at once");
+    assert!(lab.docker(2, &["info"]).contains("Swarm: inactive"), "it responds at once");
     assert_eq!(nodes(&lab, 1)[1], "board2 Down");
     refused(
         &lab,
@@ -97,14 +97,14 @@ fn standalone_nodes_join_and_leave_a_cluster_manually() {
     refused(&lab, 1, &["swarm", "leave"], "Use `--force` to suppress this message.");
     for board in 1..=3 {
         let left = lab.docker(board, &["swarm", "leave", "--force"]);
-        assert_eq!(left.trim(), "Node left the swarm.", "board {board}");
+        assert_eq!(left.trim(), "Node left the swarm.", "node {board}");
     }
     let begun = lab.docker(3, &["swarm", "init", "--task-history-limit", "2"]);
     join(&lab, 1, &begun);
     assert_eq!(nodes(&lab, 3), ["board1 Ready", "board3 Ready Leader"]);
     let info = lab.docker(3, &["info"]);
     for words in ["Task History Retention Limit: 2", "Managers: 1", "Nodes: 2"] {
-        assert!(info.contains(words), "docker info should say `{words}`:\n{info}");
+        assert!(info.contains(words), "docker info should print `{words}`:\n{info}");
     }
 }
 
@@ -112,21 +112,21 @@ fn standalone_nodes_join_and_leave_a_cluster_manually() {
 fn without_a_key_one_node_bootstraps_and_the_others_need_approval() {
     let lab = Lab::by_hand(3);
     lab.have_ask(1);
-    lab.wait("the first one founds", || lab.leader(1) == Some(1));
+    lab.wait("the first node bootstraps", || lab.leader(1) == Some(1));
     (2..=3).for_each(|board| lab.have_ask(board));
     let waiting =
         || both(&lab.try_bramble(&["node", "admit", "--format", "{{.Hostname}} {{.Address}}"]));
     let members =
         || both(&lab.try_docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]));
-    lab.wait("two want to join", || waiting().matches("board").count() == 2);
+    lab.wait("two nodes are pending", || waiting().matches("board").count() == 2);
     assert_eq!(members(), "board1 Ready\n");
     assert!(
         both(&lab.try_bramble(&["node", "admit", "board9"]))
             .contains("no pending node named board9")
     );
     lab.bramble(&["node", "admit", "board2"]);
-    lab.wait("that one alone is a member", || members() == "board1 Ready\nboard2 Ready\n");
-    // A pending node asks again after the leader restarts and forgets it.
+    lab.wait("only that node has joined", || members() == "board1 Ready\nboard2 Ready\n");
+    // A pending node repeats its join request, which the leader loses when it restarts.
     for board in 1..=2 {
         lab.kill(board);
         lab.start(board);

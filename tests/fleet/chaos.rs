@@ -107,7 +107,7 @@ fn nothing_acknowledged_is_lost_or_applied_twice_under_node_faults() {
     let complaints = clients.complaints();
     if !complaints.is_empty() {
         let evidence = keep_evidence(&lab, seed);
-        panic!("seed {seed}, the boards' logs are in {evidence}:\n{}", complaints.join("\n"));
+        panic!("seed {seed}, the nodes' logs are in {evidence}:\n{}", complaints.join("\n"));
     }
     // Stop the nodes before removing their disks.
     drop(lab);

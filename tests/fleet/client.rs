@@ -7,7 +7,7 @@ fn the_docker_client_manages_nodes_through_any_node() {
     let lab = Lab::with_whoami(3);
     let info = lab.docker(2, &["info"]);
     for words in ["Swarm: active", "Managers: 3", "Nodes: 3", "Is Manager: true"] {
-        assert!(info.contains(words), "docker info should say `{words}`:\n{info}");
+        assert!(info.contains(words), "docker info should print `{words}`:\n{info}");
     }
     assert!(lab.docker(1, &["version"]).contains("Bramble"));
     for board in 1..=3 {
@@ -19,17 +19,17 @@ fn the_docker_client_manages_nodes_through_any_node() {
     let labels = lab.docker(2, &["node", "inspect", "board1", "--format", "{{.Spec.Labels}}"]);
     assert_eq!(labels.trim(), "map[room:kitchen]");
     lab.docker(1, &["node", "demote", "board3"]);
-    lab.wait("board 3 is a worker", || {
+    lab.wait("node 3 is a worker", || {
         let nodes = lab.docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"]);
         nodes.lines().any(|line| line.trim() == "board3")
     });
     assert_eq!(
         lab.docker(3, &["service", "ls", "--quiet"]).trim(),
         "",
-        "a worker's API answers too"
+        "a worker's API responds too"
     );
     lab.docker(3, &["node", "promote", "board3"]);
-    lab.wait("board 3 is a manager", || {
+    lab.wait("node 3 is a manager", || {
         let nodes = lab.docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"]);
         nodes.contains("board3 Reachable")
     });
@@ -129,7 +129,7 @@ fn join_tokens_are_shown_and_rotated_and_a_node_can_leave() {
     let refused = lab.try_docker(2, &["swarm", "leave"]);
     assert!(!refused.status.success() && both(&refused).contains("--force"), "{}", both(&refused));
     lab.docker(2, &["swarm", "leave", "--force"]);
-    lab.wait("board 2 is no member any more", || {
+    lab.wait("node 2 is no longer a member", || {
         let nodes = lab.docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]);
         !nodes.contains("board2 Ready")
     });

@@ -26,12 +26,12 @@ impl Computer {
         if network.exists() {
             return Self { network, folder: lab.folder().join("computer") };
         }
-        fs::write(&network, "").expect("a place for its namespace");
+        fs::write(&network, "").expect("a namespace mount point");
         let unshared = Command::new("unshare")
             .arg(format!("--net={}", network.display()))
             .arg("true")
             .status();
-        assert!(unshared.is_ok_and(|status| status.success()), "a namespace can be made");
+        assert!(unshared.is_ok_and(|status| status.success()), "a namespace is created");
         let path = network.to_str().expect("a path");
         let switch = networks.join("switch");
         let cable =
@@ -46,7 +46,7 @@ impl Computer {
 
     /// Issues client credentials for it.
     pub fn gets(&self, lab: &Lab, name: &str, more: &[&str]) -> String {
-        fs::create_dir_all(&self.folder).expect("it has a folder");
+        fs::create_dir_all(&self.folder).expect("it has a directory");
         let folder = self.bundle(name);
         let folder = folder.to_str().expect("a path");
         let add = ["cluster", "access", "add", name, "--out", folder];
@@ -96,7 +96,7 @@ impl Computer {
             move_into_link_name_space(network.as_fd(), kind).expect("the thread is on its network");
             let ports = [2376, 7443].into_iter().cycle().take(times);
             let connect = |port| TcpStream::connect((format!("10.67.0.{board}"), port));
-            ports.map(|port| connect(port).expect("the board listens")).collect()
+            ports.map(|port| connect(port).expect("the node listens")).collect()
         };
         std::thread::spawn(connect).join().expect("it has connected")
     }

@@ -41,7 +41,7 @@ fn typed(lab: &Lab, arguments: &[&str], input: &str) -> Output {
         .spawn()
         .expect("a docker client");
     let mut stdin = client.stdin.take().expect("a pipe");
-    stdin.write_all(input.as_bytes()).expect("it reads");
+    stdin.write_all(input.as_bytes()).expect("it reads its input");
     drop(stdin);
     client.wait_with_output().expect("it ends")
 }
@@ -65,7 +65,7 @@ fn leave_by_keys(lab: &Lab) {
         let typed = client.stdin.as_mut().expect("a pipe").write_all(b"\x10\x11");
         typed.is_err() || client.try_wait().expect("a client").is_some()
     });
-    client.wait().expect("it has left");
+    client.wait().expect("it has detached");
     assert_eq!(inspect(lab, "left", "{{.State.Status}}"), "running");
     lab.docker(1, &["rm", "--force", "left"]);
 }
@@ -100,7 +100,7 @@ fn a_container_persists_until_it_is_removed() {
         &["run", "-d", "--name", "one", "--stop-timeout", "0", "shell", "sh", "-c", line],
     );
     assert_eq!(id.trim().len(), 64);
-    lab.wait("it speaks", || lab.docker(1, &["logs", "one"]) == "run\n");
+    lab.wait("it logs output", || lab.docker(1, &["logs", "one"]) == "run\n");
     let taken = lab.try_docker(1, &["create", "--name", "one", "shell"]);
     assert!(both(&taken).contains("is already in use by container"), "{}", both(&taken));
     lab.docker(1, &["stop", "one"]);
@@ -108,7 +108,7 @@ fn a_container_persists_until_it_is_removed() {
     assert_eq!(lab.docker(1, &["ps", "--quiet"]), "");
     lab.docker(1, &["start", "one"]);
     // Its files and logs persist.
-    lab.wait("it speaks again", || lab.docker(1, &["logs", "one"]) == "run\nrun\nrun\n");
+    lab.wait("it logs again", || lab.docker(1, &["logs", "one"]) == "run\nrun\nrun\n");
     lab.docker(1, &["pause", "one"]);
     assert!(lab.docker(1, &["ps", "--format", "{{.Status}}"]).contains("(Paused)"));
     lab.docker(1, &["unpause", "one"]);
@@ -119,10 +119,10 @@ fn a_container_persists_until_it_is_removed() {
     let before = inspect(&lab, "other", "{{.State.Pid}} {{.State.StartedAt}}");
     lab.crash(1);
     let status = |lab: &Lab| lab.try_docker(1, &["ps", "--format", "{{.Names}}"]);
-    lab.wait("the next daemon answers", || status(&lab).stdout == b"other\n");
+    lab.wait("the next daemon responds", || status(&lab).stdout == b"other\n");
     assert_eq!(inspect(&lab, "other", "{{.State.Pid}} {{.State.StartedAt}}"), before);
     lab.docker(1, &["kill", "other"]);
-    lab.wait("its end is known", || inspect(&lab, "other", "{{.State.ExitCode}}") == "137");
+    lab.wait("its exit is recorded", || inspect(&lab, "other", "{{.State.ExitCode}}") == "137");
     lab.docker(1, &["rm", &id.trim()[..12]]);
     assert_eq!(lab.docker(1, &["ps", "--all", "--quiet"]), "");
 }
@@ -155,7 +155,7 @@ fn restart_policies_apply_after_an_exit_and_a_node_restart() {
         names.sort();
         names
     };
-    lab.wait("what is always to run runs again", || running() == ["lasting"]);
+    lab.wait("`always` containers restart", || running() == ["lasting"]);
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(running(), ["lasting"]);
 }

@@ -32,7 +32,7 @@ fn a_user_approves_nodes_deploys_inspects_and_sees_a_node_fail_on_the_dashboard(
     let lab = load_busybox(Lab::by_hand(3));
     for board in 1..=3 {
         lab.have_ask(board);
-        lab.wait("the first one has founded", || lab.leader(1).is_some());
+        lab.wait("the first node has bootstrapped", || lab.leader(1).is_some());
     }
     lab.docker(1, &["tag", "busybox", "busybox:newer"]);
     let output = browse(&lab, "dashboard.py", &[]);

@@ -38,7 +38,7 @@ const KINDS: &[(&str, Fault)] = &[
     ("its volume moves to another board", |scene| {
         let (_, to) = scene.places();
         scene.must(to, &["volume", "move", "db", &format!("board{to}")]);
-        scene.lab.wait("it runs where it was sent", || scene.home() == Some(to));
+        scene.lab.wait("it runs on the target node", || scene.home() == Some(to));
     }),
     ("its board loses power", |scene| {
         let (board, _) = scene.places();
@@ -146,7 +146,7 @@ fn a_database_under_load_keeps_every_acknowledged_row_through_faults() {
         );
     }
     let rows = scene.load.end();
-    let mut database = Database::connect(&scene.sockets()).expect("it is there");
+    let mut database = Database::connect(&scene.sockets()).expect("it exists");
     for row in 0..rows {
         let value = database.ask(&["GET", &format!("row:{row}")]);
         assert_eq!(value.as_deref(), Some(row.to_string().as_str()), "row {row} of {rows} is lost");
@@ -255,7 +255,7 @@ fn write_image(archive: &Path) {
         "--save",
         "",
     ]);
-    let file = BufWriter::new(File::create(archive).expect("the archive is made"));
+    let file = BufWriter::new(File::create(archive).expect("the archive is created"));
     image.write_archive(&"redis".parse().expect("a name"), file).expect("redis is installed");
 }
 
@@ -269,7 +269,7 @@ fn sockets(lab: &Lab) -> Vec<PathBuf> {
 /// The PIDs of all database servers in a lab, on any node and volume.
 fn servers(lab: &Path) -> BTreeSet<u32> {
     let lab = lab.file_name().and_then(|name| name.to_str()).expect("a name");
-    let processes = fs::read_dir("/proc").expect("it is there").flatten();
+    let processes = fs::read_dir("/proc").expect("it exists").flatten();
     let processes = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     let is_server = |process: &u32| {
         let read = |file: &str| fs::read(format!("/proc/{process}/{file}")).unwrap_or_default();

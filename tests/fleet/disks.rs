@@ -29,7 +29,7 @@ impl Disk {
         let image = folder.with_extension("image");
         let data = lab.folder().join(board.to_string()).join("data");
         lab.kill(board);
-        fs::create_dir(&folder).expect("a folder to mount on");
+        fs::create_dir(&folder).expect("a mount point");
         File::create(&image).and_then(|file| file.set_len(mebibytes << 20)).expect("a file");
         run("mkfs.ext4", &["-q", "-m", "0", "-b", "4096"], &[&image]);
         run("mount", &["-o", "loop,noatime"], &[&image, &folder]);
@@ -51,7 +51,7 @@ impl Disk {
         let filler = filler.expect("a file");
         let mut step = self.free().saturating_sub(left);
         while step >= BLOCK {
-            let end = filler.metadata().expect("it is there").len();
+            let end = filler.metadata().expect("it exists").len();
             let free = self.free().saturating_sub(left);
             if free < step || fallocate(&filler, FallocateFlags::empty(), end, step).is_err() {
                 step /= 2;

@@ -47,7 +47,7 @@ impl Dockerd {
 
     fn by(command: &mut Command) -> Self {
         let folder = PathBuf::from(format!("/run/dockerd-{}", std::process::id()));
-        fs::create_dir_all(&folder).expect("a folder");
+        fs::create_dir_all(&folder).expect("a directory");
         let path = |name: &str| folder.join(name).display().to_string();
         let log = File::create(folder.join("log")).expect("a file");
         let daemon = command
@@ -61,7 +61,7 @@ impl Dockerd {
         let began = Instant::now();
         while !dockerd.answers() {
             let log = || fs::read_to_string(dockerd.folder.join("log")).unwrap_or_default();
-            assert!(began.elapsed() < PATIENCE, "dockerd does not answer:\n{}", log());
+            assert!(began.elapsed() < PATIENCE, "dockerd does not respond:\n{}", log());
             sleep(Duration::from_millis(100));
         }
         dockerd

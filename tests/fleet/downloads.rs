@@ -31,7 +31,7 @@ pub(crate) struct Registry {
 impl Registry {
     pub(crate) fn beside(lab: &Lab) -> Self {
         let computer = Computer::beside(lab);
-        fs::create_dir_all(&computer.folder).expect("a folder");
+        fs::create_dir_all(&computer.folder).expect("a directory");
         let config = registry::configure(&computer.folder, REGISTRY, "");
         let mut server = computer.command("docker-registry");
         server.arg("serve").arg(&config).stdout(Stdio::null()).stderr(Stdio::null());
@@ -39,7 +39,7 @@ impl Registry {
         // Allow plain HTTP to the registry.
         for board in 1..=lab.boards {
             let path = lab.folder().join(board.to_string()).join("bramble.toml");
-            let config = fs::read_to_string(&path).expect("the board has a configuration");
+            let config = fs::read_to_string(&path).expect("the node has a configuration");
             let more = format!("\n[images]\ninsecure_registries = [\"{REGISTRY}\"]\n");
             fs::write(&path, config + &more).expect("it can be written");
             lab.kill(board);
@@ -61,13 +61,13 @@ impl Registry {
     /// Adds random bytes to an image and pushes it as `name:1`.
     pub(crate) fn push(&self, lab: &Lab, name: &str, image: ImageBuilder, bytes: u64) {
         let (archive, data) = (self.computer.folder.join(name), self.computer.folder.join("data"));
-        let mut random = File::open("/dev/urandom").expect("it is there").take(bytes);
+        let mut random = File::open("/dev/urandom").expect("it exists").take(bytes);
         let mut file = File::create(&data).expect("a file");
-        std::io::copy(&mut random, &mut file).expect("there is room");
+        std::io::copy(&mut random, &mut file).expect("there is space");
         let image = image.file("/data", FileContent::Copy(data), 0o644);
         let file = File::create(&archive).expect("a file");
-        image.write_archive(&name.parse().expect("a name"), file).expect("there is room");
-        lab.wait("the registry takes an image", || {
+        image.write_archive(&name.parse().expect("a name"), file).expect("there is space");
+        lab.wait("the registry accepts an image", || {
             let mut copy = self.computer.command("skopeo");
             copy.args([
                 "--insecure-policy",
@@ -100,7 +100,7 @@ impl Registry {
         let output =
             ip.args(["-json", "-stats", "link", "show", "eth0"]).output().expect("ip starts");
         let links: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
-        links[0]["stats64"]["tx"]["bytes"].as_f64().expect("the kernel counts them")
+        links[0]["stats64"]["tx"]["bytes"].as_f64().expect("interface counters")
     }
 }
 
@@ -132,7 +132,7 @@ fn five_nodes_share_one_download_and_pull_nearly_as_fast_as_one() {
     let all = took("all", &["--mode", "global"], 5);
     let sent = registry.sent() - before;
     println!("one board: {one:.1} s, five: {all:.1} s");
-    let size = IMAGE_BYTES as f64 + fs::metadata(binary()).expect("it is there").len() as f64;
+    let size = IMAGE_BYTES as f64 + fs::metadata(binary()).expect("it exists").len() as f64;
     let what = "pull-traffic";
     figures::tell(what, sent / size, "times");
     let what = "pull-five-nodes";
@@ -149,10 +149,10 @@ fn pulling_a_large_image_uses_little_memory() {
     let own = lab.own_processes(1);
     let resident = || {
         let of = |pid: &u32| {
-            let text = fs::read_to_string(format!("/proc/{pid}/status")).expect("it lives");
+            let text = fs::read_to_string(format!("/proc/{pid}/status")).expect("it is running");
             let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
             let number = line.and_then(|line| line.split_whitespace().next()?.parse::<f64>().ok());
-            number.expect("the kernel counts it") / 1024.0
+            number.expect("procfs is readable") / 1024.0
         };
         own.iter().map(of).sum::<f64>()
     };
@@ -171,7 +171,7 @@ fn pulling_a_large_image_uses_little_memory() {
         let pulled = lab.try_docker(1, &["pull", "--quiet", &format!("{REGISTRY}/large:1")]);
         is_over.store(true, Ordering::Relaxed);
         assert!(pulled.status.success(), "{}", both(&pulled));
-        (watching.join().expect("it watches"), began.elapsed())
+        (watching.join().expect("the monitor finishes"), began.elapsed())
     });
     println!("{:.0} MiB in {took:?}, from {idle:.1} MiB", (1_u64 << 30) as f64 / MIB);
     figures::tell("memory-pull", most - idle, "MiB");

@@ -16,13 +16,13 @@ fn replaces_what_ran_on(choose: impl Fn(u8, u8) -> bool, what: &str) {
     let mut worst = 0.0_f64;
     for run in 0..figures::rounds(10) {
         lab.wait_until_whole();
-        lab.wait("six tasks on three boards", || {
+        lab.wait("six tasks on three nodes", || {
             let boards = lab.running(1, "web");
             boards.len() == 6 && (1..=3).all(|board| boards.contains(&board))
         });
         let leader = lab.leader(1).expect("there is a leader");
-        let victim = (1..=3).find(|board| choose(*board, leader)).expect("a board to cut");
-        let witness = (1..=3).find(|board| *board != victim).expect("a board that stays");
+        let victim = (1..=3).find(|board| choose(*board, leader)).expect("a node to cut");
+        let witness = (1..=3).find(|board| *board != victim).expect("a node that stays");
         let cut = Instant::now();
         lab.cut(victim);
         lab.wait("six tasks run elsewhere", || {
@@ -121,11 +121,11 @@ fn a_daemon_adopts_its_containers_after_a_crash() {
     for _ in 0..5 {
         let daemon = lab.daemon(1);
         lab.crash(1);
-        lab.wait("another daemon answers", || {
+        lab.wait("another daemon responds", || {
             lab.daemon(1).is_some_and(|new| Some(new) != daemon) && lab.running(1, "web").len() == 3
         });
     }
-    assert_eq!(lab.container_processes(1), before, "the very same containers");
+    assert_eq!(lab.container_processes(1), before, "the same containers");
 }
 
 #[test]
@@ -136,8 +136,8 @@ fn a_hung_daemon_is_replaced_and_its_containers_keep_running() {
     let daemon = own.iter().find(|pid| **pid != lab.keeper(1)).expect("it runs").to_string();
     let stopped = Command::new("kill").args(["-STOP", &daemon]).status();
     assert!(stopped.expect("kill is installed").success());
-    lab.wait("another daemon answers", || {
+    lab.wait("another daemon responds", || {
         lab.own_processes(1) != own && lab.running(1, "web").len() == 3
     });
-    assert_eq!(lab.container_processes(1), before, "the very same containers");
+    assert_eq!(lab.container_processes(1), before, "the same containers");
 }

@@ -15,8 +15,8 @@ const PT_INTERP: usize = 3;
 pub(crate) fn memory(processes: &[u32], field: &str) -> f64 {
     let of = |pid: &u32| {
         let text =
-            fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).expect("the process lives");
-        let line = text.lines().find(|line| line.starts_with(field)).expect("the kernel counts it");
+            fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).expect("the process exists");
+        let line = text.lines().find(|line| line.starts_with(field)).expect("procfs is readable");
         let kibibytes: f64 =
             line.split_whitespace().nth(1).and_then(|word| word.parse().ok()).expect("a number");
         kibibytes * 1024.0
@@ -44,7 +44,7 @@ fn an_idle_node_uses_little_memory_and_fifty_containers_add_little() {
     let lab = Lab::with_whoami(1);
     std::thread::sleep(Duration::from_secs(5));
     let own = lab.own_processes(1);
-    assert_eq!(own.len(), 2, "a keeper and a daemon");
+    assert_eq!(own.len(), 2, "a supervisor and a daemon");
     let idle = memory(&own, "Rss:");
     println!("of which its own share: {:.1} MiB", memory(&own, "Pss:") / MIB);
     figures::tell("memory-idle", idle / MIB, "MiB");
@@ -56,7 +56,7 @@ fn an_idle_node_uses_little_memory_and_fifty_containers_add_little() {
     lab.docker(1, &[&create[..], &["whoami"]].concat());
     lab.wait("fifty tasks run", || lab.running(1, "many").len() == 50);
     std::thread::sleep(Duration::from_secs(10));
-    assert_eq!(lab.own_processes(1), own, "no process of ours for a container");
+    assert_eq!(lab.own_processes(1), own, "containers have no shim process");
     assert_eq!(lab.container_processes(1).len(), 50);
     let more = (memory(&own, "Rss:") - idle) / MIB;
     figures::tell("memory-50", more, "MiB");

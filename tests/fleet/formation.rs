@@ -19,7 +19,7 @@ fn three_nodes_form_a_cluster_automatically() {
     assert_eq!(lines.len(), 3, "{nodes}");
     assert!(lines.iter().all(|line| line.contains("Ready")), "{nodes}");
     assert_eq!(nodes.matches("Leader").count(), 1, "{nodes}");
-    assert_eq!(nodes.matches("Reachable").count(), 2, "three boards vote: {nodes}");
+    assert_eq!(nodes.matches("Reachable").count(), 2, "three nodes vote: {nodes}");
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn without_a_quorum_writes_fail_fast_reads_report_their_age_and_tasks_keep_runni
     let on_first = lab.container_processes(1);
     lab.cut(2);
     lab.cut(3);
-    lab.wait("the first board has noticed", || {
+    lab.wait("the first node has noticed", || {
         let output = lab.try_docker(1, &["service", "scale", "--detach", "steady=4"]);
         !output.status.success()
             && crate::lab::both(&output).contains("no quorum: 1 of 3 managers reachable")
@@ -91,8 +91,8 @@ fn without_a_quorum_writes_fail_fast_reads_report_their_age_and_tasks_keep_runni
     let listed = lab.try_docker(1, &["service", "ls"]);
     assert!(crate::lab::both(&listed).contains("The swarm does not have a leader."));
     let service = lab.docker(1, &["service", "inspect", "--format", "{{.Spec.Name}}", "steady"]);
-    assert_eq!(service.trim(), "steady", "reads still answer");
-    assert_eq!(lab.container_processes(1), on_first, "the tasks run on");
+    assert_eq!(service.trim(), "steady", "reads still respond");
+    assert_eq!(lab.container_processes(1), on_first, "the tasks keep running");
     lab.heal(2);
     lab.heal(3);
     lab.wait_until_whole();

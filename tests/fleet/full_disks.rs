@@ -22,7 +22,7 @@ fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() 
         lab.docker(1, &["node", "inspect", board, "--format", labels])
     };
     disks[1].fill(12 << 20);
-    lab.wait("all know that board 2 has little room left", || {
+    lab.wait("all nodes report low disk space on node 2", || {
         problem("board2").contains("the disk is nearly full")
     });
     let daemons = || (1..=3).map(|board| lab.daemon(board)).collect::<Vec<_>>();
@@ -30,7 +30,7 @@ fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() 
     disks.iter().for_each(|disk| disk.fill(0));
     let create = || lab.try_docker(1, &[CREATE, &["four", "whoami"]].concat());
     let mut said = String::new();
-    lab.wait("nothing more is taken", || {
+    lab.wait("writes are rejected", || {
         let created = create();
         said = both(&created);
         if created.status.success() {
@@ -43,7 +43,7 @@ fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() 
     let leader = lab.leader(1).expect("there is a leader");
     let witness = leader % 3 + 1;
     lab.kill(leader);
-    lab.wait("another leads, and takes a removal", || {
+    lab.wait("a new leader accepts a removal", || {
         lab.try_docker(witness, &["service", "rm", "two"]).status.success()
     });
     lab.start(leader);
@@ -53,11 +53,11 @@ fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() 
     let others = |daemons: Vec<Option<u32>>| {
         (1..=3).zip(daemons).filter(|(board, _)| *board != leader).collect::<Vec<_>>()
     };
-    assert_eq!(others(daemons()), others(before), "no daemon has ended");
+    assert_eq!(others(daemons()), others(before), "no daemon has exited");
     disks.iter().for_each(Disk::clear);
     // Leadership moves to the first node with free space, so a concurrent change may apply without
     // a response.
-    lab.wait("there is room again", || {
+    lab.wait("there is free space again", || {
         let created = create();
         created.status.success() || both(&created).contains("already exists")
     });

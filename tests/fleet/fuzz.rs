@@ -74,13 +74,13 @@ fn no_malformed_body_archive_or_stream_harms_a_node() {
             .count();
         uploads.iter().for_each(|(line, archive)| fuzzer.upload(line, archive.clone()));
         fuzzer.converse();
-        assert_eq!(fuzzer.lab.daemon(1), Some(daemon), "the daemon has ended");
+        assert_eq!(fuzzer.lab.daemon(1), Some(daemon), "the daemon has exited");
     }
     println!("{taken} of {} bodies were taken", rounds * requests.len());
     assert!(fuzzer.blamed.is_empty(), "{:#?}", fuzzer.blamed);
-    assert!(taken > rounds, "some get beyond the first check");
+    assert!(taken > rounds, "some requests pass validation");
     fuzzer.lab.docker(1, &["rm", "--force", "cat"]);
-    fuzzer.lab.wait("all that was opened is closed", || open() <= before + 4);
+    fuzzer.lab.wait("all descriptors are closed", || open() <= before + 4);
     fuzzer.lab.docker(1, &["run", "--rm", "busybox", "hostname"]);
 }
 
@@ -119,13 +119,13 @@ impl Fuzzer {
     fn post(&mut self, path: &str, mut body: Value, next: &[String]) -> bool {
         for _ in 0..self.random.between(1, 2) {
             let place = self.random.pick(&places(&body, ""));
-            let value = body.pointer_mut(&place).expect("it is there");
+            let value = body.pointer_mut(&place).expect("it exists");
             *value = self.odd(value);
         }
         let socket = self.lab.socket(1);
         let mut send = |method: &str, to: &str, sent| {
             let answer = ask(&socket, method, to, sent, PATIENCE);
-            let answer = answer.unwrap_or_else(|| panic!("{to}: no answer after {path} {body}"));
+            let answer = answer.unwrap_or_else(|| panic!("{to}: no response after {path} {body}"));
             // Docker also returns 500 when a process cannot start.
             if answer.status == 500 && !to.ends_with("/start") {
                 self.blamed.insert(format!("{to}: {}", answer.body));
@@ -200,7 +200,7 @@ impl Fuzzer {
         let ended = rest.read_to_end(&mut said);
         assert!(
             !ended.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock),
-            "{line} has no end"
+            "{line} never ends"
         );
         if status >= 500 {
             let said = String::from_utf8_lossy(&said);
@@ -216,7 +216,7 @@ impl Fuzzer {
         let made = ask(&self.lab.socket(1), "POST", "/containers/cat/exec", Some(&exec), PATIENCE);
         let start = format!(
             "POST /exec/{}/start",
-            made.expect("an answer").body["Id"].as_str().expect("an id")
+            made.expect("a response").body["Id"].as_str().expect("an id")
         );
         let plain = "Connection: Upgrade\r\nUpgrade: tcp\r\nContent-Type: application/json";
         let web = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: YQ==\r\nSec-WebSocket-Version: 13";
@@ -251,8 +251,8 @@ impl Fuzzer {
 
     /// Sends a request, and returns the response status and the connection.
     fn open(&self, line: &str, headers: &str, body: &[u8]) -> (u16, UnixStream) {
-        let mut stream = UnixStream::connect(self.lab.socket(1)).expect("the board listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("it is a time");
+        let mut stream = UnixStream::connect(self.lab.socket(1)).expect("the node listens");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a valid timeout");
         let head = format!(
             "{line} HTTP/1.1\r\nHost: board\r\n{headers}\r\nContent-Length: {}\r\n\r\n",
             body.len()

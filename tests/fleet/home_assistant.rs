@@ -34,7 +34,7 @@ impl Home {
         let python = env::var_os("BRAMBLE_HOME_ASSISTANT");
         let python = python.expect("BRAMBLE_HOME_ASSISTANT: use `tests/run home-assistant`");
         let folder = lab.folder().join("home-assistant");
-        fs::create_dir(&folder).expect("a folder");
+        fs::create_dir(&folder).expect("a directory");
         let mut process = lab
             .on_board(3, &python.to_string_lossy())
             .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/home_assistant/home.py"))
@@ -104,13 +104,13 @@ fn home_assistant_shows_and_controls_nodes_and_services() {
     let mut home = Home::start(&lab);
     for board in 1..=3 {
         let name = format!("board{board}");
-        lab.wait("each board is a device", || {
+        lab.wait("each node is a device", || {
             home.shows(&format!("sensor.{name}_state"), "ready")
                 && home.shows(&format!("binary_sensor.{name}_problems"), "off")
                 && home.shows(&format!("switch.{name}_takes_tasks"), "on")
         });
     }
-    lab.wait("the cluster is one, too", || home.shows("sensor.bramble_boards", "3"));
+    lab.wait("the cluster is a device", || home.shows("sensor.bramble_boards", "3"));
 
     let create = ["service", "create", "--quiet", "--name", "web", "--replicas", "2", "whoami"];
     lab.docker(1, &create);
@@ -123,10 +123,10 @@ fn home_assistant_shows_and_controls_nodes_and_services() {
     let forced =
         || lab.get(1, "/services/web").map(|it| it["Spec"]["TaskTemplate"]["ForceUpdate"].clone());
     home.call("button", "press", json!({}), "button.web_restart");
-    lab.wait("its tasks are started anew", || {
+    lab.wait("its tasks are restarted", || {
         forced() == Some(1.into()) && home.shows("sensor.web_state", "running")
     });
-    lab.wait("nothing is newer", || home.shows("update.web_image", "off"));
+    lab.wait("no update is offered", || home.shows("update.web_image", "off"));
     lab.docker(1, &["create", "--name", "newer", "whoami"]);
     let newer = lab.docker(1, &["commit", "--change", "ENV VERSION=2", "newer", "whoami"]);
     lab.wait("a newer image is offered", || {
@@ -141,7 +141,7 @@ fn home_assistant_shows_and_controls_nodes_and_services() {
     });
     assert!(lab.docker(1, &["service", "inspect", "web"]).contains(newer.trim()));
     home.call("switch", "turn_off", json!({}), "switch.board1_takes_tasks");
-    lab.wait("the board is drained", || {
+    lab.wait("the node is drained", || {
         home.shows("sensor.board1_state", "drained") && !lab.running(2, "web").contains(&1)
     });
     home.call("switch", "turn_on", json!({}), "switch.board1_takes_tasks");
@@ -151,19 +151,19 @@ fn home_assistant_shows_and_controls_nodes_and_services() {
     let lost = lab.leader(3).filter(|leader| *leader != 3).unwrap_or(2);
     let name = format!("board{lost}");
     lab.cut(lost);
-    let noticed = lab.wait("a lost board is unavailable", || {
+    let noticed = lab.wait("a lost node is unavailable", || {
         home.shows(&format!("binary_sensor.{name}_problems"), "unavailable")
     });
     figures::tell("home-assistant-offline", noticed.as_secs_f64(), "s");
-    lab.wait("automations hear of it", || {
+    lab.wait("an event is fired", || {
         home.attribute("event.bramble_event/board_down", "board") == name.as_str()
     });
-    lab.wait("the service runs on", || {
+    lab.wait("the service keeps running", || {
         home.shows("sensor.web_state", "running") && home.shows("sensor.web_running", "4")
     });
 
     lab.docker(3, &["service", "rm", "web"]);
     lab.wait("a removed service is gone", || home.count("web") == 0);
     lab.docker(3, &["node", "rm", "--force", &name]);
-    lab.wait("a removed board is gone", || home.count(&name) == 0);
+    lab.wait("a removed node is gone", || home.count(&name) == 0);
 }

@@ -15,7 +15,7 @@ pub struct Answer {
     pub status: u16,
     /// Whether it is marked as possibly stale.
     pub is_old: bool,
-    /// Null if there is none.
+    /// The JSON body; null if there is none.
     pub body: Value,
 }
 

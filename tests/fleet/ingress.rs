@@ -76,7 +76,7 @@ fn a_name_follows_a_failover(home: &mut Home, avahi: &Avahi) {
     }
     await_spare(project, lost);
     lab.cut(lost);
-    lab.wait("the name leads to a live node", || {
+    lab.wait("the name resolves to a live node", || {
         let node = avahi.resolve("photos.local").filter(|node| *node != lost);
         node.is_some_and(|node| home.get(node, "https://photos.local", &[]).contains("photos for"))
     });

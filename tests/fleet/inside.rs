@@ -88,8 +88,8 @@ fn files_go_both_ways(lab: &Lab, board: u8) {
         let target = format!("box:{folder}/");
         lab.docker(board, &["cp", there.to_str().expect("a path"), &target]);
         lab.docker(board, &["cp", &format!("{target}in"), back.to_str().expect("a path")]);
-        assert_eq!(fs::read_to_string(&back).expect("it came"), "text");
-        fs::remove_file(&back).expect("it is there");
+        assert_eq!(fs::read_to_string(&back).expect("it was copied"), "text");
+        fs::remove_file(&back).expect("it exists");
     }
 }
 

@@ -158,7 +158,7 @@ impl Lab {
     /// Restarts a node with modified settings.
     pub fn configure(&self, board: u8, change: impl FnOnce(String) -> String) {
         let file = self.folder.join(board.to_string()).join("bramble.toml");
-        let text = std::fs::read_to_string(&file).expect("the board has a configuration");
+        let text = std::fs::read_to_string(&file).expect("the node has a configuration");
         std::fs::write(file, change(text)).expect("it is written");
         self.kill(board);
         self.start(board);
@@ -211,7 +211,7 @@ impl Lab {
         while !holds() {
             assert!(
                 started.elapsed() < PATIENCE,
-                "{what}: not after {PATIENCE:?}\n{}",
+                "{what}: timed out after {PATIENCE:?}\n{}",
                 self.story()
             );
             std::thread::sleep(pause);
@@ -221,7 +221,7 @@ impl Lab {
 
     /// Waits until every node reports all nodes as Ready and there is a leader.
     pub fn wait_until_whole(&self) {
-        self.wait("all boards Ready", || {
+        self.wait("all nodes Ready", || {
             (1..=self.boards).all(|board| {
                 let Some(nodes) = self.get(board, "/nodes") else { return false };
                 if self.leader(board).is_none() {
@@ -237,7 +237,7 @@ impl Lab {
 
     /// The PID of a node's supervisor, in the test's PID namespace.
     pub fn keeper(&self, board: u8) -> u32 {
-        self.try_keeper(board).expect("the board has power")
+        self.try_keeper(board).expect("the node has power")
     }
 
     fn try_keeper(&self, board: u8) -> Option<u32> {
@@ -301,7 +301,7 @@ impl Drop for Lab {
         } else {
             assert_eq!(panic, None);
             assert!(output.status.success(), "bramble lab down: {}", both(&output));
-            assert!(!self.folder.exists(), "the lab's folder is left behind");
+            assert!(!self.folder.exists(), "the lab's directory is left behind");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! HTTPS from the local CA, judged by curl and OpenSSL with verification on.
+//! HTTPS from the local CA, checked by curl and OpenSSL with verification on.
 
 use std::{fs, path::PathBuf};
 

@@ -26,7 +26,7 @@ impl Machine {
     fn new() -> Self {
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         let folder = PathBuf::from(format!("/run/bramble-machine-{}-{number}", std::process::id()));
-        fs::create_dir_all(&folder).expect("a place for its namespaces");
+        fs::create_dir_all(&folder).expect("a namespace directory");
         let machine = Self { folder };
         machine.add(MACHINE);
         machine.must(MACHINE, "echo 0 > /proc/sys/net/ipv4/ip_forward");
@@ -52,12 +52,12 @@ impl Machine {
 
     fn add(&self, name: &str) {
         let network = self.network(name);
-        fs::write(&network, "").expect("a place for a namespace");
+        fs::write(&network, "").expect("a namespace mount point");
         let unshared = Command::new("unshare")
             .arg(format!("--net={}", network.display()))
             .arg("true")
             .status();
-        assert!(unshared.is_ok_and(|status| status.success()), "a namespace can be made");
+        assert!(unshared.is_ok_and(|status| status.success()), "a namespace is created");
     }
 
     fn network(&self, name: &str) -> PathBuf {
@@ -114,8 +114,8 @@ fn a_lab_is_reachable_only_from_its_host_has_egress_and_cleans_up() {
     let machine = Machine::new();
     let before = machine.state();
     let lab = machine.lab(2);
-    assert!(lab.said.contains("10.67.0.2"), "it says where the boards are: {}", lab.said);
-    lab.wait("the machine sees a board's page", || {
+    assert!(lab.said.contains("10.67.0.2"), "it prints the node addresses: {}", lab.said);
+    lab.wait("the host reaches a dashboard", || {
         let page =
             "curl --silent --insecure --max-time 5 --output /dev/null https://10.67.0.2:7443";
         machine.run(MACHINE, page).status.success()
@@ -123,21 +123,21 @@ fn a_lab_is_reachable_only_from_its_host_has_egress_and_cleans_up() {
     for (name, address) in NEIGHBOURS {
         // With NAT, a neighbour needs no route to the nodes.
         machine.must(name, "ip route add unreachable 10.67.0.0/16");
-        assert!(is_out(&lab, address), "a board reaches {name}");
+        assert!(is_out(&lab, address), "a node reaches {name}");
         machine.must(name, "ip route del unreachable 10.67.0.0/16");
     }
 
     let board = lab.folder().join("1/resolv.conf");
-    fs::write(&board, "nameserver 192.0.2.53\n").expect("the board has resolvers of its own");
+    fs::write(&board, "nameserver 192.0.2.53\n").expect("the node has resolvers of its own");
     let seen = fs::read_to_string(format!("/proc/{}/root/etc/resolv.conf", lab.keeper(1)));
-    assert_eq!(seen.expect("the board has the file"), "nameserver 192.0.2.53\n");
+    assert_eq!(seen.expect("the node has the file"), "nameserver 192.0.2.53\n");
 
-    assert!(machine.reaches("internet", "192.0.2.10"), "the neighbour reaches the machine");
-    assert!(!machine.reaches("internet", "10.67.0.1"), "a neighbour reaches a board");
-    assert!(!machine.reaches("internet", "198.51.100.1"), "the machine has become a router");
+    assert!(machine.reaches("internet", "192.0.2.10"), "the neighbour reaches the host");
+    assert!(!machine.reaches("internet", "10.67.0.1"), "a neighbour reaches a node");
+    assert!(!machine.reaches("internet", "198.51.100.1"), "the host has become a router");
     machine.must(MACHINE, "nft flush chain ip bramble-lab0 forward");
     let is_reached = |address| machine.reaches("internet", address);
-    assert!(is_reached("10.67.0.1") && is_reached("198.51.100.1"), "it was the rules that held");
+    assert!(is_reached("10.67.0.1") && is_reached("198.51.100.1"), "only the rules blocked it");
     drop(lab);
     assert_eq!(machine.state(), before);
 }
@@ -152,10 +152,10 @@ fn labs_on_one_host_are_isolated_and_the_last_one_restores_its_settings() {
     );
     let before = machine.state();
     let first = machine.lab(1);
-    assert!(!is_out(&first, "192.0.2.1"), "the machine's own firewall is not touched");
+    assert!(!is_out(&first, "192.0.2.1"), "the host's own firewall is unchanged");
     let advice = first.said.lines().map(str::trim).filter(|line| line.starts_with("nft insert"));
     let advice: Vec<_> = advice.collect();
-    assert_eq!(advice.len(), 2, "it says what keeps boards from getting out: {}", first.said);
+    assert_eq!(advice.len(), 2, "it reports why egress is blocked: {}", first.said);
     machine.must(MACHINE, &advice.join("\n"));
     assert!(is_out(&first, "192.0.2.1"), "the advice helps");
 
@@ -163,7 +163,7 @@ fn labs_on_one_host_are_isolated_and_the_last_one_restores_its_settings() {
     assert!(second.said.contains("10.67.1.1"), "it has a network of its own: {}", second.said);
     assert!(machine.reaches(MACHINE, "10.67.1.1") && !is_out(&first, "10.67.1.1"));
     drop(second);
-    assert!(is_out(&first, "192.0.2.1"), "the first lab still gets out");
+    assert!(is_out(&first, "192.0.2.1"), "the first lab still has egress");
     drop(first);
     machine.must(MACHINE, "nft flush chain ip filter FORWARD");
     assert_eq!(machine.state(), before);

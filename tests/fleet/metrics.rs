@@ -83,7 +83,7 @@ fn every_metric_that_popular_dashboards_query_is_exposed() {
         let wanted = format!("node_uname_info{{instance=\"{board}\",nodename=\"{board}\"}}");
         assert!(all.lines().any(|line| is_of(line, &wanted)), "{wanted} is missing:\n{all}");
     }
-    let targets = lab.get(2, "/metrics/targets").expect("the boards");
+    let targets = lab.get(2, "/metrics/targets").expect("the nodes");
     assert_eq!(targets.as_array().map(Vec::len), Some(2), "{targets}");
 }
 

@@ -48,8 +48,8 @@ pub(crate) fn measure<const N: usize>(ways: [Way<'_>; N]) -> [Cost; N] {
         enter(network);
         let began = Instant::now();
         let client =
-            TcpStream::connect_timeout(address, Duration::from_secs(5)).expect("it leads there");
-        (server.accept().expect("it comes").0, client, began)
+            TcpStream::connect_timeout(address, Duration::from_secs(5)).expect("it connects");
+        (server.accept().expect("it is accepted").0, client, began)
     };
     let rounds = || {
         let (open, mut bytes) = (ways.each_ref().map(connect), vec![0; PIECE]);
@@ -70,7 +70,7 @@ pub(crate) fn measure<const N: usize>(ways: [Way<'_>; N]) -> [Cost; N] {
         for way in turns() {
             let (server, mut client, began) = connect(&ways[way]);
             drop(server);
-            assert_eq!(client.read(&mut [0]).expect("it hangs up"), 0);
+            assert_eq!(client.read(&mut [0]).expect("it closes"), 0);
             drop(client);
             times[way][2].push(began.elapsed());
         }
@@ -149,7 +149,7 @@ fn a_container_gets_its_network_within_milliseconds() {
                 let (id, began) = (ContainerId::from_random(number.into()), Instant::now());
                 links.link(id, container).await.expect("it is linked");
                 times.push(began.elapsed());
-                links.cut(id).await.expect("it is cut");
+                links.cut(id).await.expect("it is truncated");
             }
             figures::median(times)
         })

@@ -47,7 +47,7 @@ pub(crate) fn load_busybox(lab: Lab) -> Lab {
         image = image.symlink(&format!("/bin/{program}"), "busybox");
     }
     let archive = lab.folder().join("busybox.tar");
-    let file = BufWriter::new(File::create(&archive).expect("the archive is made"));
+    let file = BufWriter::new(File::create(&archive).expect("the archive is created"));
     image.write_archive(&"busybox".parse().expect("a name"), file).expect("busybox is installed");
     lab.docker(1, &["load", "-i", archive.to_str().expect("a path")]);
     lab
@@ -68,8 +68,8 @@ fn with_web() -> Lab {
     create(&lab, "asker", &["--mode", "global", "--network", "back"], "exec sleep 9999");
     let options = ["--replicas", "4", "--network", "back", "--publish", "8080:80"];
     create(&lab, "web", &options, WEB);
-    lab.wait("somebody can ask", || (1..=lab.boards).all(|board| asker(&lab, board).is_some()));
-    lab.wait("all answer", || all_are_known_and_answer(&lab));
+    lab.wait("the clients run", || (1..=lab.boards).all(|board| asker(&lab, board).is_some()));
+    lab.wait("all tasks respond", || all_are_known_and_answer(&lab));
     lab
 }
 
@@ -115,7 +115,7 @@ fn look_up(name: &str) -> io::Result<BTreeSet<Ipv4Addr>> {
 
 fn addresses(lab: &Lab, board: u8, name: &'static str) -> BTreeSet<Ipv4Addr> {
     let asked = on(&network_of_asker(lab, board), move || look_up(name));
-    asked.join().expect("it was asked").unwrap_or_default()
+    asked.join().expect("the request was sent").unwrap_or_default()
 }
 
 /// Whether every node resolves the same four tasks and gets a response from each.
@@ -130,7 +130,7 @@ fn are_known_and_answer(lab: &Lab, boards: &[u8]) -> bool {
             let answers = |ip: &Ipv4Addr| {
                 let address = (*ip, 80).into();
                 let ask = move || fetch(address, Duration::from_secs(1)).is_ok();
-                on(&network_of_asker(lab, *board), ask).join().expect("it was asked")
+                on(&network_of_asker(lab, *board), ask).join().expect("the request was sent")
             };
             addresses(lab, *board, "tasks.web") == known && known.iter().all(answers)
         })
@@ -165,13 +165,16 @@ impl LookUps {
             println!("board {board} asked {} times", answers.len());
             assert!(answers.len() > 10);
             for (at, answer) in answers {
-                let [tasks, service] = answer.expect("the resolver answers");
-                assert!(!tasks.is_empty() && !service.is_empty(), "board {board} denied a name");
+                let [tasks, service] = answer.expect("the resolver responds");
+                assert!(
+                    !tasks.is_empty() && !service.is_empty(),
+                    "a lookup failed on node {board}"
+                );
                 for (boards, [from, to], gone) in &self.gone {
                     let is_due = boards.contains(&board) && (*from..*to).contains(&at);
                     assert!(
                         !is_due || tasks.is_disjoint(gone),
-                        "board {board}: {tasks:?}, gone: {gone:?}"
+                        "node {board}: {tasks:?}, gone: {gone:?}"
                     );
                 }
             }
@@ -186,7 +189,7 @@ fn no_dns_lookup_fails_during_or_after_a_link_outage() {
     let mut look_ups = LookUps::begin(&lab);
     for flap in 0..figures::length("BRAMBLE_NETWORK_FLAPS", 2) {
         let mut running = Vec::new();
-        lab.wait("all run", || {
+        lab.wait("all tasks run", || {
             running = lab.running(1, "web");
             running.len() == 4
         });
@@ -201,7 +204,7 @@ fn no_dns_lookup_fails_during_or_after_a_link_outage() {
         sleep(Duration::from_secs(if flap % 10 == 9 { 10 } else { 0 }));
         lab.heal(board);
         lab.wait_until_whole();
-        lab.wait("all boards know all tasks, and no other", || all_are_known_and_answer(&lab));
+        lab.wait("all nodes know all tasks, and no other", || all_are_known_and_answer(&lab));
     }
     look_ups.judge();
 }
@@ -226,7 +229,7 @@ fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
         let old = addresses(&lab, 1, "tasks.web");
         let update = ["service", "update", "--detach", "--force", "--update-order", order];
         lab.docker(1, &[&update[..], &["--update-parallelism", "2", "web"]].concat());
-        lab.wait("all boards know the new tasks, and no other", || {
+        lab.wait("all nodes know the new tasks, and no other", || {
             addresses(&lab, 1, "tasks.web").is_disjoint(&old) && all_are_known_and_answer(&lab)
         });
         look_ups.watch(&lab, (1..=lab.boards).collect(), &old);
@@ -256,7 +259,7 @@ fn no_packet_between_containers_of_two_nodes_is_lost_or_too_large() {
             let send = ["-q", "-c", "100", "-i", "0.002", "-W", "5", "-M", "do", "-s", "1422", &ip];
             let output = in_asker(&lab, board).arg("ping").args(send).output();
             let said = both(&output.expect("nsenter starts"));
-            assert!(said.contains("100 received"), "board {board} to {ip}: {said}");
+            assert!(said.contains("100 received"), "node {board} to {ip}: {said}");
         }
     }
 }
@@ -275,7 +278,9 @@ fn containers_adapt_to_a_smaller_lan_mtu() {
     let options =
         ["--network", "back", "--publish", "8080:80", "--constraint", "node.hostname==board2"];
     create(&lab, "web", &options, "exec httpd -f -h /bin");
-    lab.wait("all run", || asker(&lab, 1).is_some() && addresses(&lab, 1, "tasks.web").len() == 1);
+    lab.wait("all tasks run", || {
+        asker(&lab, 1).is_some() && addresses(&lab, 1, "tasks.web").len() == 1
+    });
     let by_name = addresses(&lab, 1, "web").pop_first().expect("an address");
     for (mut client, host) in
         [(in_asker(&lab, 1), by_name.to_string()), (lab.on_board(1, "env"), port(1).to_string())]
@@ -296,7 +301,7 @@ fn containers_adapt_to_a_smaller_lan_mtu() {
         both(&in_asker(&lab, 1).args(send).output().expect("nsenter starts"))
     };
     let too_large = ping("do", "1422");
-    assert!(too_large.contains("mtu = 1330"), "it is told what fits: {too_large}");
+    assert!(too_large.contains("mtu = 1330"), "the MTU is reported: {too_large}");
     for said in [ping("do", "1302"), ping("dont", "4000")] {
         assert!(said.contains("5 received"), "{said}");
     }
@@ -320,7 +325,7 @@ fn a_node_with_a_new_address_becomes_reachable_and_restarts_nothing() {
     }
     lab.wait("containers reach each other", || all_are_known_and_answer(&lab));
     let url = format!("http://10.67.0.{}:8080/", moving + 50);
-    lab.wait("its port answers", || {
+    lab.wait("its port responds", || {
         let mut command = lab.on_board(moving % 3 + 1, "curl");
         let asked = command.args(["--silent", "--fail", "--max-time", "1", &url]);
         asked.output().is_ok_and(|output| output.status.success())
@@ -370,7 +375,7 @@ fn a_proxy_an_application_and_a_database_serve_requests_on_every_node() {
         let lines: Vec<&str> = text.lines().collect();
         lines.len() == 3 && lines[..2] == ["application", "database"]
     };
-    lab.wait("every board answers", || (1..=lab.boards).all(|board| is_whole(&page(board))));
+    lab.wait("every node responds", || (1..=lab.boards).all(|board| is_whole(&page(board))));
     let (before, containers) = (page(1), lab.container_processes(2));
     lab.docker(1, &["service", "update", "--detach", "--force", "database"]);
     lab.wait("the next database has the same rows", || {
@@ -392,10 +397,10 @@ fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
             .expect("it is free")
     };
     let server = bind(network_of_asker(&lab, 1), "0.0.0.0:53");
-    server.set_read_timeout(Some(Duration::from_millis(200))).expect("it is a time");
+    server.set_read_timeout(Some(Duration::from_millis(200))).expect("a valid timeout");
     let computer = Computer::beside(&lab);
     let client = bind(computer.network.clone(), "10.67.0.200:0");
-    lab.wait("it hears who asks", || {
+    lab.wait("it sees the client address", || {
         client.send_to(b"?", "10.67.0.1:53").expect("it is sent");
         server
             .recv_from(&mut [0])
@@ -413,7 +418,7 @@ fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
                 .is_ok()
         })
     });
-    assert_eq!(reached.join().expect("a thread"), [true, false], "names, and no other port");
+    assert_eq!(reached.join().expect("a thread"), [true, false], "only DNS is reachable");
 }
 
 #[test]
@@ -425,7 +430,7 @@ fn a_container_cannot_reach_the_local_api_or_the_peer_port_of_any_node() {
         on(&network_of_asker(&lab, 1), trying).join().expect("it has tried")
     };
     let (own, gateway, other) = ([10, 67, 0, 1], [169, 254, 1, 1], [10, 67, 0, 2]);
-    lab.wait("it reaches boards", || reaches(own, 8080) && reaches(other, 7443));
+    lab.wait("it reaches nodes", || reaches(own, 8080) && reaches(other, 7443));
     for (ip, port) in [(own, 7420), (own, 2376), (own, 7443), (gateway, 7420), (other, 7420)] {
         assert!(!reaches(ip, port), "{ip:?} at {port}");
     }

@@ -51,7 +51,7 @@ fn answering_to(requests: usize, lab: &Lab, from: u8, board: u8) -> BTreeSet<Str
         let answers = (0..requests).map_while(|_| fetch(port(board), Duration::from_secs(2)).ok());
         answers.filter_map(|text| text.lines().next().map(str::to_owned)).collect()
     });
-    asking.join().expect("it was asked")
+    asking.join().expect("the request was sent")
 }
 
 fn answering(lab: &Lab, from: u8, board: u8) -> BTreeSet<String> {
@@ -74,7 +74,7 @@ fn a_published_port_on_every_node_balances_across_all_tasks() {
     let lab = with_web();
     for board in 1..=lab.boards {
         let from = board % 3 + 1;
-        lab.wait("all five tasks answer in turn", || {
+        lab.wait("all five tasks respond round-robin", || {
             (0..12).all(|_| answering_to(5, &lab, from, board).len() == 5)
         });
     }
@@ -83,17 +83,17 @@ fn a_published_port_on_every_node_balances_across_all_tasks() {
         1,
         &["service", "update", "--quiet", "--constraint-add", "node.hostname==board2", "web"],
     );
-    lab.wait("the five that moved answer everywhere", || {
+    lab.wait("the five that moved respond everywhere", || {
         lab.running(1, "web") == [2; 5] && (1..=3).all(|it| answering(&lab, it, it).len() == 5)
     });
     lab.docker(1, &["service", "update", "--quiet", "--publish-rm", "8000", "web"]);
-    lab.wait("nobody answers any more", || answering(&lab, 1, 3).is_empty());
+    lab.wait("no task responds any more", || answering(&lab, 1, 3).is_empty());
 }
 
 #[test]
 fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
     let lab = with_web();
-    lab.wait("all five tasks answer", || answering(&lab, 1, 1).len() == 5);
+    lab.wait("all five tasks respond", || answering(&lab, 1, 1).len() == 5);
     let leader = lab.leader(1).expect("there is a leader");
     let witness = leader % 3 + 1;
     let computer = Computer::beside(&lab);
@@ -102,7 +102,7 @@ fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
     lab.cut(leader);
     let cut = Instant::now();
     sleep(Duration::from_secs(1));
-    lab.wait("its tasks run elsewhere, and all that runs answers", || {
+    lab.wait("its tasks are rescheduled, and all tasks respond", || {
         let running = lab.running(witness, "web");
         running.len() == 5
             && !running.contains(&leader)
@@ -113,7 +113,7 @@ fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
     println!("until then {:.0} % failed; it had {its} of 5 tasks", share * 100.0);
     lab.heal(leader);
     lab.wait_until_whole();
-    lab.wait("the board that is back answers too", || answering(&lab, witness, leader).len() == 5);
+    lab.wait("the recovered node responds too", || answering(&lab, witness, leader).len() == 5);
 }
 
 #[test]
@@ -124,14 +124,14 @@ fn the_floating_ip_fails_over_when_its_node_is_lost() {
         both(&lab.on_board(*board, "ip").arg("address").output().expect("ip"))
             .contains("10.67.0.50/")
     };
-    lab.wait("it answers", || answering(&lab, 1, 50).len() == 5);
-    let holder = (1..=lab.boards).find(has_it).expect("a board has it");
+    lab.wait("it responds", || answering(&lab, 1, 50).len() == 5);
+    let holder = (1..=lab.boards).find(has_it).expect("a node has it");
     let computer = Computer::beside(&lab);
     let load = Asker::fetching(&computer.network, PACE, port(50));
     sleep(Duration::from_millis(300));
     lab.cut(holder);
     let cut = Instant::now();
-    lab.wait("it answers again", || answering(&lab, holder % 3 + 1, 50).len() == 5);
+    lab.wait("it responds again", || answering(&lab, holder % 3 + 1, 50).len() == 5);
     figures::tell("floating-ip-failover", load.outage(cut).0, "s");
 }
 
@@ -145,19 +145,19 @@ fn a_connection_outlives_the_daemons_of_both_nodes_on_its_path() {
     let container = PathBuf::from(format!("/proc/{}/ns/net", lab.container_processes(2)[0]));
     let listener = on(&container, || TcpListener::bind("0.0.0.0:9000")).join().expect("a thread");
     let (computer, mut client) = (Computer::beside(&lab), None);
-    lab.wait("the port leads there", || {
+    lab.wait("the port is routed", || {
         client =
             on(&computer.network, || TcpStream::connect(port(1)).ok()).join().expect("a thread");
         client.is_some()
     });
-    let (server, _) = listener.and_then(|it| it.accept()).expect("the client comes");
+    let (server, _) = listener.and_then(|it| it.accept()).expect("the client connects");
     let client = client.expect("it is connected");
     for board in 1..=2 {
         lab.crash(board);
         lab.wait_until_whole();
         for (mut from, mut to) in [(&client, &server), (&server, &client)] {
-            to.set_read_timeout(Some(Duration::from_secs(30))).expect("it is a time");
-            from.write_all(b"!").and_then(|()| to.read_exact(&mut [0])).expect("it goes on");
+            to.set_read_timeout(Some(Duration::from_secs(30))).expect("a valid timeout");
+            from.write_all(b"!").and_then(|()| to.read_exact(&mut [0])).expect("it continues");
         }
     }
 }
@@ -167,7 +167,7 @@ fn containers_resolve_services_and_see_changes_immediately() {
     let lab = with_web();
     let ask = |name: &str| in_container(&lab, 1, &["busybox", "nslookup", name, "127.0.0.11"]);
     lab.wait("the service has an address", || ask("web").contains("Address: 10."));
-    lab.wait("so has each task", || ask("tasks.web").matches("Address: 10.").count() == 5);
+    lab.wait("each task resolves", || ask("tasks.web").matches("Address: 10.").count() == 5);
     assert!(ask("WEB.back").contains("Address: 10."), "{}", ask("WEB.back"));
     let web = ask("web");
     let address = web.lines().rev().find_map(|line| line.strip_prefix("Address: "));
@@ -176,10 +176,10 @@ fn containers_resolve_services_and_see_changes_immediately() {
     assert!(answer.contains("Hostname: "), "{answer}");
 
     lab.docker(1, &["service", "scale", "--detach", "web=3"]);
-    lab.wait("one is left on each board", || ask("tasks.web").matches("Address: 10.").count() == 3);
+    lab.wait("one is left on each node", || ask("tasks.web").matches("Address: 10.").count() == 3);
     // The restarted daemon responds, and container networks are unchanged.
     lab.crash(1);
-    lab.wait("names are answered again", || ask("web").contains("Address: 10."));
+    lab.wait("names resolve again", || ask("web").contains("Address: 10."));
     lab.docker(1, &["service", "rm", "web"]);
     lab.wait("no container is left", || {
         (1..=lab.boards).all(|it| lab.container_processes(it).is_empty())
@@ -202,15 +202,15 @@ fn a_removed_service_leaks_no_network_state_whenever_a_daemon_is_killed() {
             all.push_str(&both(&output));
         }
         let mounts = std::fs::read_to_string(format!("/proc/{}/mounts", lab.keeper(board)));
-        let mounts = mounts.expect("the board has power");
+        let mounts = mounts.expect("the node has power");
         all.extend(
             mounts.lines().filter(|line| line.starts_with("nsfs") && line.contains("links/")),
         );
         all
     };
-    lab.wait("the mesh is there", || (1..=2).all(|board| look(board).contains("chain members")));
+    lab.wait("the mesh is up", || (1..=2).all(|board| look(board).contains("chain members")));
     // Wait until both nodes know each other.
-    lab.wait("it is whole", || (1..=2).all(|board| look(board).contains("fwmark")));
+    lab.wait("the mesh is complete", || (1..=2).all(|board| look(board).contains("fwmark")));
     sleep(Duration::from_secs(1));
     let before = [look(1), look(2)];
     let create = ["service", "create", "--detach", "--name", "web", "--replicas", "6"];
@@ -224,13 +224,13 @@ fn a_removed_service_leaks_no_network_state_whenever_a_daemon_is_killed() {
         lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
         lab.docker(1, &[&create[..], &rest].concat());
         crash();
-        lab.wait("all answer", || (1..=2).all(|board| answering(&lab, 1, board).len() == 6));
-        assert!([look(1), look(2)].concat().contains("nsfs"), "what is there is found");
+        lab.wait("all tasks respond", || (1..=2).all(|board| answering(&lab, 1, board).len() == 6));
+        assert!([look(1), look(2)].concat().contains("nsfs"), "the search works");
         lab.docker(1, &["service", "rm", "web"]);
         crash();
         lab.docker(1, &["network", "rm", "back"]);
         let mut told = Vec::new();
-        lab.wait("all is as before", || {
+        lab.wait("no state is leaked", || {
             let now = [look(1), look(2)];
             let more = now
                 .iter()

@@ -26,12 +26,12 @@ fn status(output: &Output) -> String {
 #[test]
 fn the_dashboard_issues_client_credentials_for_the_admin_password() {
     let lab = Lab::up(3);
-    lab.wait("the page is there", || status(&ask(&lab, 3, "/", &[])) == "200");
+    lab.wait("the dashboard responds", || status(&ask(&lab, 3, "/", &[])) == "200");
     let choice = "password=open sesame&again=open sesame";
     let chosen = ask(&lab, 3, "/password", &["--data", choice]);
     assert_eq!(status(&chosen), "303", "{}", both(&chosen));
     let late = ask(&lab, 1, "/password", &["--data", choice]);
-    assert_eq!(status(&late), "409", "there is one owner");
+    assert_eq!(status(&late), "409", "the password is already set");
     for guess in ["sesame", "open barley"] {
         let data = format!("name=laptop&password={guess}");
         assert_eq!(status(&ask(&lab, 1, "/access", &["--data", &data])), "403");
@@ -43,7 +43,7 @@ fn the_dashboard_issues_client_credentials_for_the_admin_password() {
     let folder = lab.folder().to_str().expect("a path");
     let unpacked = std::process::Command::new("tar").args(["-xf", archive, "-C", folder]).status();
     assert!(unpacked.is_ok_and(|status| status.success()));
-    lab.wait("every board knows the access", || {
+    lab.wait("every node has the credential", || {
         (1..=3).all(|board| {
             let mut docker = lab.on_board(2, "docker");
             docker.env("DOCKER_HOST", format!("tcp://10.67.0.{board}:2376"));
@@ -66,8 +66,8 @@ fn shows(lab: &Lab, node: u8, text: &str) {
 }
 
 #[test]
-fn imagers_password_outlives_the_founder_and_then_leaves_every_card() {
-    // "open sesame" on the founder's card, and "pä" on the others.
+fn imagers_password_outlives_the_bootstrap_node_and_is_erased_from_every_card() {
+    // "open sesame" on the bootstrap node's SD card, and "pä" on the others.
     const FIRST: &str = "$y$jB5$F5Jx5fExrKuPp53xLKQ..1$T9roTrB7DrVb/zDuQbwEMfMEEHaMZb4tU.m.QaqziG.";
     const OTHER: &str = "$6$abc$Z78T.pYA9hQKEAtPOcSgvpvIBZM2/zYjrA5F.vlQ1CmN9gBhuVwiyQgn79CU/a436aTJ\
                          5IC8SWrwWUrmWDRAs.";
@@ -101,7 +101,7 @@ fn imagers_password_outlives_the_founder_and_then_leaves_every_card() {
 fn open_connections_do_not_block_clients() {
     let lab = Lab::up(2);
     let socket = lab.socket(1);
-    let connect = || UnixStream::connect(&socket).expect("the board listens");
+    let connect = || UnixStream::connect(&socket).expect("the node listens");
     let _silent: Vec<_> = (0..300).map(|_| connect()).collect();
     let _idle: Vec<_> = (0..256)
         .map(|_| {
@@ -130,7 +130,7 @@ mod extended {
         let claim = ["--data", "password=open sesame&again=open sesame"];
         assert_eq!(status(&ask(&lab, 2, "/password", &claim)), "303");
         (1..=2).for_each(|node| lab.heal(node));
-        lab.wait("the older cluster asks", || {
+        lab.wait("the older cluster is pending", || {
             lab.get(2, "/bramble/applicants").is_some_and(|it| it.to_string().contains("board1"))
         });
     }

@@ -25,7 +25,7 @@ pub(crate) fn push(registry: &Registry, lab: &Lab, name: &str, bytes: u64) -> St
 /// Creates the service `web` on port 8080.
 pub(crate) fn create_web(project: &Project, image: &str) {
     project.run(&format!("docker service create -d --name web -p 8080:80 --stop-signal KILL --update-monitor 1ms {image}"));
-    project.lab.wait("the service answers", || project.reaches(1, "127.0.0.1:8080"));
+    project.lab.wait("the service responds", || project.reaches(1, "127.0.0.1:8080"));
 }
 
 /// Waits until losing a node would need no download.

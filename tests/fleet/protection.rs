@@ -157,7 +157,7 @@ fn temporary_volumes_and_read_only_binds_count_as_data() {
     project.lab.cut(follower);
     assert_eq!(loss(&project, "player"), "unknown");
     project.lab.heal(follower);
-    project.lab.wait("the node answers", || loss(&project, "player") == "everything");
+    project.lab.wait("the node responds", || loss(&project, "player") == "everything");
     fill(project.node);
     assert_eq!(loss(&project, "player"), "nothing");
 }

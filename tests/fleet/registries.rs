@@ -27,7 +27,7 @@ struct Registry {
 impl Registry {
     fn start(lab: &Lab) -> Self {
         let folder = lab.folder().with_extension("registry");
-        fs::create_dir_all(&folder).expect("a folder");
+        fs::create_dir_all(&folder).expect("a directory");
         let users = folder.join("users");
         fs::write(&users, USERS).expect("a file");
         let log_in = format!("auth:\n  htpasswd:\n    realm: lab\n    path: {}\n", users.display());
@@ -46,7 +46,7 @@ impl Registry {
     fn fill(&self, lab: &Lab, name: &str) {
         let archive = self.folder.join("whoami.tar");
         lab.bramble(&["image", "whoami", "--output", archive.to_str().expect("a path")]);
-        lab.wait("the registry answers", || {
+        lab.wait("the registry responds", || {
             let mut copy: Command = lab.on_board(1, "skopeo");
             copy.args(["--insecure-policy", "copy", "--dest-tls-verify=false"]);
             copy.args(["--dest-creds", "me:secret"]);
@@ -61,7 +61,7 @@ impl Registry {
 
     /// The blobs served, one entry per request.
     fn blobs_given(&self) -> Vec<String> {
-        let boards = 1..=u8::try_from(self.servers.len()).expect("few boards");
+        let boards = 1..=u8::try_from(self.servers.len()).expect("a small number");
         let logs = boards.map(|board| fs::read_to_string(log(&self.folder, board)));
         let logs: String = logs.map(|log| log.expect("a log")).collect();
         let asked = |line: &str| {

@@ -45,7 +45,9 @@ fn an_image_pushed_to_one_node_runs_on_all_and_can_be_pulled_from_each() {
     computer.gets(&lab, "laptop", &[]);
     computer.gets(&lab, "guest", &["--read-only"]);
     let reach = || skopeo(&computer, "laptop", &["list-tags", "docker://10.67.0.3:5000/team/web"]);
-    lab.wait("the registry knows the access", || reach().is_ok_and(|tags| tags.contains("\"1\"")));
+    lab.wait("the registry has the credential", || {
+        reach().is_ok_and(|tags| tags.contains("\"1\""))
+    });
     let copy = format!("oci-archive:{}/web.tar", computer.folder.display());
     for (access, from) in [("laptop", "10.67.0.2:7500"), ("guest", "10.67.0.3:5000")] {
         let from = format!("docker://{from}/team/web:1");

@@ -32,7 +32,7 @@ fn a_killed_container_is_replaced() {
         1,
         &["service", "ps", "web", "--format", "{{.CurrentState}} {{.Error}}", "--no-trunc"],
     );
-    assert!(tasks.contains("non-zero exit (137)"), "the exit code is told: {tasks}");
+    assert!(tasks.contains("non-zero exit (137)"), "the exit code is reported: {tasks}");
 }
 
 #[test]
@@ -47,11 +47,7 @@ fn fifty_replicas_run_on_one_node_and_are_updated_one_by_one() {
     lab.wait("fifty tasks run", || counted()[0]["ServiceStatus"]["RunningTasks"] == 50);
     let what = "start-50";
     figures::tell(what, asked.elapsed().as_secs_f64(), "s");
-    assert_eq!(
-        lab.container_processes(1).len(),
-        50,
-        "one process a container, none of ours beside it"
-    );
+    assert_eq!(lab.container_processes(1).len(), 50, "one process per container, and no shim");
 
     let asked = Instant::now();
     lab.docker(1, &["service", "update", "--detach", "--quiet", "--env-add", "CHANGED=1", "many"]);
@@ -129,12 +125,12 @@ fn a_drained_node_becomes_empty_and_takes_tasks_again() {
         ],
     );
     lab.docker(2, &["node", "update", "--availability", "drain", "board3"]);
-    lab.wait("board 3 is empty", || {
+    lab.wait("node 3 is empty", || {
         let boards = lab.running(1, "web");
         boards.len() == 6 && !boards.contains(&3) && lab.container_processes(3).is_empty()
     });
     lab.docker(2, &["node", "update", "--availability", "active", "board3"]);
-    lab.wait("board 3 has tasks", || lab.running(1, "web").contains(&3));
+    lab.wait("node 3 has tasks", || lab.running(1, "web").contains(&3));
 }
 
 #[test]
@@ -155,9 +151,9 @@ fn a_node_without_the_image_fetches_it_from_one_that_has_it() {
             "whoami",
         ],
     );
-    lab.wait("it runs on board 2", || lab.running(1, "far") == [2]);
+    lab.wait("it runs on node 2", || lab.running(1, "far") == [2]);
     let images = lab.docker(2, &["images", "--format", "{{.Repository}}"]);
-    assert!(images.contains("whoami"), "board 2 has it now: {images}");
+    assert!(images.contains("whoami"), "node 2 has it now: {images}");
 }
 
 fn kill(pid: u32, signal: &str) {

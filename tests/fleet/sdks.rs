@@ -18,7 +18,7 @@ fn dockers_python_sdks_are_compatible() {
         assert!(copied.is_ok_and(|status| status.success()));
     };
     copy(packages.join("tests"));
-    fs::rename(folder.join("conftest.py"), folder.join("theirs.py")).expect("it is there");
+    fs::rename(folder.join("conftest.py"), folder.join("theirs.py")).expect("it exists");
     copy(concat!(env!("CARGO_MANIFEST_DIR"), "/sdks").into());
     // Use the node's network namespace, where the ports are published on 127.0.0.1.
     let mut python = lab.on_board(1, "python3");

@@ -39,7 +39,7 @@ fn a_stack_that_a_dashboard_sends_is_planned_first_and_runs_with_its_files() {
     assert_eq!(planned["Changes"].as_array().map(Vec::len), Some(3), "{planned}");
     let deployed = post(&lab, "/bramble/stacks/shop", &body);
     assert_eq!(deployed["Changes"], planned["Changes"]);
-    lab.wait("the service reads the file that came along", || {
+    lab.wait("the service reads the uploaded file", || {
         lab.docker(1, &["service", "logs", "--raw", "shop_web"]).contains("listen here")
     });
     let again = post(&lab, "/bramble/stacks/shop", &body);

@@ -82,9 +82,9 @@ fn programs_run_in_half_of_the_time_that_dockerd_takes() {
 
 /// Sends a request and returns the connection.
 fn ask(lab: &Lab, board: u8, path: &str) -> UnixStream {
-    let mut stream = UnixStream::connect(lab.socket(board)).expect("the board answers");
+    let mut stream = UnixStream::connect(lab.socket(board)).expect("the node responds");
     let request = format!("GET {path} HTTP/1.1\r\nHost: board\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).expect("the board listens");
+    stream.write_all(request.as_bytes()).expect("the node listens");
     stream
 }
 
@@ -96,7 +96,7 @@ fn two_hundred_services_are_listed_within_milliseconds() {
         // The tasks stay pending, which does not change the listing.
         let deploy = "{replicas: 5, placement: {constraints: [node.hostname == elsewhere]}}";
         let service = format!("  web{number}: {{image: whoami, deploy: {deploy}}}\n");
-        stack.write_str(&service).expect("there is memory");
+        stack.write_str(&service).expect("an in-memory write");
     }
     let file = lab.folder().join("stack.yml");
     fs::write(&file, stack).expect("a file");
@@ -106,7 +106,7 @@ fn two_hundred_services_are_listed_within_milliseconds() {
         lab.get(1, "/tasks").is_some_and(|tasks| tasks.as_array().map_or(0, Vec::len) == TASKS)
     });
     let leader = lab.leader(1).expect("a leader");
-    let other = (1..=lab.boards).find(|board| *board != leader).expect("another board");
+    let other = (1..=lab.boards).find(|board| *board != leader).expect("another node");
     for (what, board) in [("list-leader", leader), ("list-follower", other)] {
         let mut answer = vec![0; ANSWER_BYTES];
         let mut times = Vec::new();
@@ -120,7 +120,7 @@ fn two_hundred_services_are_listed_within_milliseconds() {
             times.push(began.elapsed());
         }
         let wanted = String::from_utf8_lossy(&answer).matches("\"DesiredTasks\":5").count();
-        assert_eq!(wanted, SERVICES, "each service is in the answer");
+        assert_eq!(wanted, SERVICES, "each service is in the response");
         figures::tell(what, median(times) * 1e3, "ms");
     }
 }
@@ -144,8 +144,8 @@ fn two_hundred_log_followers_use_little_memory() {
     for mut follower in &followers {
         let (mut heard, mut buffer) = (Vec::new(), [0; 1_024]);
         while !heard.windows(6).any(|window| window == b"a line") {
-            let length = follower.read(&mut buffer).expect("the board answers");
-            assert_ne!(length, 0, "it goes on: {}", String::from_utf8_lossy(&heard));
+            let length = follower.read(&mut buffer).expect("the node responds");
+            assert_ne!(length, 0, "it continues: {}", String::from_utf8_lossy(&heard));
             heard.extend_from_slice(&buffer[..length]);
         }
     }
@@ -157,7 +157,7 @@ fn two_hundred_log_followers_use_little_memory() {
 
 /// A process's CPU time in hundredths of a second.
 fn ticks(process: u32) -> f64 {
-    let text = fs::read_to_string(format!("/proc/{process}/stat")).expect("the process lives");
+    let text = fs::read_to_string(format!("/proc/{process}/stat")).expect("the process exists");
     text.split(' ').skip(13).take(2).map(|it| it.parse::<f64>().expect("a number")).sum()
 }
 

@@ -63,7 +63,7 @@ const TRIAL: &str = "services:
 networks: {shared: {external: true}, second: {external: true}}
 volumes: {data: {}}";
 
-/// The ways from another container to `web`.
+/// The addresses at which another container can reach `web`.
 const ADDRESSES: [&str; 5] =
     ["web.shared", "web.second", "tasks.web.second", "172.30.0.5", "[fd30::5]"];
 
@@ -162,8 +162,8 @@ fn await_open(home: &Home, page: &str) {
     fetches().for_each(|fetch| home.project.await_output(&fetch, page));
 }
 
-/// Starts the update to version `new`, runs `checks`, and returns the operation. Throughout, clients
-/// keep asking and must never get an answer from that version.
+/// Starts the update to version `new`, runs `checks`, and returns the operation. Throughout,
+/// clients send requests and must never get a response from that version.
 fn during_trial(home: &Home, checks: impl FnOnce()) -> String {
     struct SetOnDrop<'a>(&'a AtomicBool);
     impl Drop for SetOnDrop<'_> {

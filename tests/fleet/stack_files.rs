@@ -181,7 +181,7 @@ fn a_lost_content_image_blocks_only_an_empty_volume() {
         lab.docker(1, &[&create[..], &["busybox", "sleep", "9999"]].concat());
     }
     assert_eq!(shell(&lab, "full", "cat /data/a"), "row");
-    lab.wait("the other task says what it needs", || {
+    lab.wait("the other task reports its error", || {
         lab.docker(1, &["service", "ps", "--no-trunc", "empty"]).contains("deploy the stack again")
     });
     assert!(lab.running(1, "empty").is_empty());

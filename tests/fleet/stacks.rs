@@ -64,7 +64,7 @@ fn is_told_a_process(text: &str) -> bool {
         let told = fs::read(file).unwrap_or_default();
         told.windows(text.len()).any(|part| part == text.as_bytes())
     };
-    let processes = fs::read_dir("/proc").expect("the kernel tells").flatten();
+    let processes = fs::read_dir("/proc").expect("procfs is readable").flatten();
     let mut files =
         processes.flat_map(|process| ["cmdline", "environ"].map(|file| process.path().join(file)));
     files.any(has_text)
@@ -95,11 +95,11 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
     for root in &containers {
         assert_eq!(read(root, "run/secrets/password"), FIRST);
         assert_eq!(read(root, "etc/own/password"), FIRST);
-        let mode = fs::metadata(root.join("etc/own/password")).expect("it is there").permissions();
+        let mode = fs::metadata(root.join("etc/own/password")).expect("it exists").permissions();
         assert_eq!(mode.mode() & 0o7777, 0o440);
         assert!(fs::write(root.join("run/secrets/password"), "mine").is_err(), "it is read-only");
         assert!(ping(root).is_some_and(|answer| answer.ends_with("OK")), "{:?}", ping(root));
-        fs::write(root.join("kept/here"), "1").expect("a missing path of the board was made");
+        fs::write(root.join("kept/here"), "1").expect("a missing bind source was created");
     }
     let sites: Vec<String> = containers.iter().map(|it| read(it, "etc/site.conf")).collect();
     assert_eq!(sites, ["server board1\n", "server board2\n"]);
@@ -113,7 +113,7 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
         (&["network", "ls", "--filter", "label=com.docker.stack.namespace=shop"], "shop_back"),
     ] {
         let said = lab.docker(1, arguments);
-        assert!(said.contains(words), "{arguments:?} should say `{words}`:\n{said}");
+        assert!(said.contains(words), "{arguments:?} should print `{words}`:\n{said}");
     }
     let refused = both(&lab.try_docker(1, &["secret", "rm", "shop_password"]));
     assert!(refused.contains("in use by the following service: shop_web"), "{refused}");
@@ -121,7 +121,7 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
     let version = || lab.docker(1, &["service", "inspect", "-f", "{{.Version.Index}}", "shop_web"]);
     let before = version();
     lab.docker(1, &deploy);
-    assert_eq!(version(), before, "what did not change is not touched");
+    assert_eq!(version(), before, "unchanged services are not updated");
     let diff = |lab: &Lab| {
         let path = path.to_str().expect("a path");
         let output = lab.try_bramble(&["stack", "diff", "--compose-file", path, "shop"]);
@@ -139,16 +139,16 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
         containers.len() == 2
             && containers.iter().all(|root| read(root, "run/secrets/password") == SECOND)
     });
-    assert!(is_told_a_process("PATH="), "what is there is found");
+    assert!(is_told_a_process("PATH="), "the search works");
     assert!(
         !is_told_a_process(FIRST) && !is_told_a_process(SECOND),
-        "no process was told a secret"
+        "a secret is in argv or environ"
     );
     for board in 1..=2 {
         let folder = lab.folder().join(board.to_string());
-        assert_ne!(with_text(&folder, "hostname = "), "", "what is there is found");
+        assert_ne!(with_text(&folder, "hostname = "), "", "the search works");
         for secret in [FIRST, SECOND] {
-            assert_eq!(with_text(&folder, secret), "", "board {board} wrote a secret down");
+            assert_eq!(with_text(&folder, secret), "", "node {board} stored a plain secret");
         }
     }
 

@@ -18,7 +18,7 @@ pub(crate) fn unlock(lab: &Lab, board: u8, key: &str) -> Output {
         .spawn()
         .expect("the docker client is installed");
     let mut stdin = docker.stdin.take().expect("a pipe");
-    writeln!(stdin, "{key}").expect("it reads");
+    writeln!(stdin, "{key}").expect("it reads its input");
     drop(stdin);
     docker.wait_with_output().expect("it ends")
 }
@@ -37,10 +37,10 @@ fn the_certificate_authority_is_replaced_while_everything_runs() {
     let before = lab.docker(2, &["swarm", "ca"]);
     assert!(before.starts_with("-----BEGIN CERTIFICATE-----"), "{before}");
     // One node is offline when the rotation starts.
-    let away = (1..=3).find(|board| lab.leader(1) != Some(*board)).expect("two follow");
+    let away = (1..=3).find(|board| lab.leader(1) != Some(*board)).expect("a follower");
     lab.kill(away);
     let asked = away % 3 + 1;
-    lab.wait("the others go on", || lab.leader(asked).is_some());
+    lab.wait("the others continue", || lab.leader(asked).is_some());
     lab.docker(asked, &["swarm", "ca", "--rotate", "--detach"]);
     let after = lab.docker(asked, &["swarm", "ca"]);
     assert_ne!(after, before);
@@ -51,16 +51,16 @@ fn the_certificate_authority_is_replaced_while_everything_runs() {
     lab.wait_until_whole();
     let is_over =
         || lab.get(asked, "/swarm").is_some_and(|it| it["RootRotationInProgress"] == false);
-    lab.wait("every board has a certificate of the new one", is_over);
+    lab.wait("every node has a certificate from the new CA", is_over);
     lab.wait_until_whole();
     let again = lab.docker(away, &["swarm", "ca", "--rotate", "--quiet"]);
-    assert_eq!(again, "", "it returns when all is done");
+    assert_eq!(again, "", "it waits for the rotation");
     assert!(is_over());
     assert_ne!(lab.docker(away, &["swarm", "ca"]), after);
     lab.wait("all tasks run", || lab.running(1, "web").len() == 3);
     let now = lab.docker(1, &["service", "ps", "--quiet", "web"]);
     let kept = tasks.lines().filter(|task| now.contains(*task)).count();
-    assert!(kept >= 2, "only the board without power lost its task: {now}");
+    assert!(kept >= 2, "only the node without power lost its task: {now}");
 }
 
 #[test]
@@ -74,16 +74,16 @@ fn a_locked_manager_waits_for_its_key_and_its_containers_keep_running() {
     let lock = lab.folder().join("1/data/consensus/lock");
     lab.wait("the log is locked", || lock.exists());
     let first = std::fs::read(&lock).expect("a lock");
-    lab.wait("and the board leads again", || lab.leader(1) == Some(1));
+    lab.wait("the node leads again", || lab.leader(1) == Some(1));
     let rotated = lab.docker(1, &["swarm", "unlock-key", "--rotate", "--quiet"]);
     assert_ne!(rotated.trim(), key);
     // A user who gets the new key discards the previous one.
-    assert_ne!(std::fs::read(&lock).expect("a lock"), first, "the new key counts at once");
+    assert_ne!(std::fs::read(&lock).expect("a lock"), first, "the new key applies at once");
     let containers = lab.container_processes(1);
     assert_eq!(containers.len(), 1);
 
     lab.crash(1);
-    lab.wait("the board answers", || lab.get(1, "/info").is_some());
+    lab.wait("the node responds", || lab.get(1, "/info").is_some());
     assert_eq!(state(&lab, 1), "locked");
     let refused = lab.try_docker(1, &["node", "ls"]);
     let words = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \
@@ -96,11 +96,11 @@ fn a_locked_manager_waits_for_its_key_and_its_containers_keep_running() {
     assert!(opened.status.success(), "{}", both(&opened));
     lab.wait_until_whole();
     assert_eq!(lab.running(1, "web"), [1]);
-    assert_eq!(lab.container_processes(1), containers, "nobody touched them");
+    assert_eq!(lab.container_processes(1), containers, "the containers are unchanged");
 
     lab.docker(1, &["swarm", "update", "--autolock=false"]);
-    lab.wait("the log is open", || !lock.exists());
-    lab.wait("and the board leads again", || lab.leader(1) == Some(1));
+    lab.wait("the log is unlocked", || !lock.exists());
+    lab.wait("the node leads again", || lab.leader(1) == Some(1));
     lab.crash(1);
     lab.wait_until_whole();
     assert_eq!(state(&lab, 1), "active");
@@ -114,10 +114,10 @@ fn a_removed_node_cannot_change_the_cluster_and_the_keys_it_held_are_rotated() {
     let worker: u8 = worker.trim_start_matches("board").parse().expect("a number");
     // Pick a follower: as a manager, it holds all of the cluster's secrets.
     let is_follower = |it: &u8| *it != worker && *it != 1 && lab.leader(1) != Some(*it);
-    let removed = (1..=4).find(is_follower).expect("one of two follows");
+    let removed = (1..=4).find(is_follower).expect("a follower");
     let name = format!("board{removed}");
     lab.docker(1, &["node", "update", "--role", "worker", &name]);
-    lab.wait("it votes no longer", || {
+    lab.wait("it is no longer a voter", || {
         let nodes = lab.docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"]);
         nodes.lines().any(|line| line == format!("{name} "))
     });
@@ -134,7 +134,7 @@ fn a_removed_node_cannot_change_the_cluster_and_the_keys_it_held_are_rotated() {
     let key = lab.bramble(&["cluster", "key", "--rotate"]);
     assert_eq!(key.trim().len(), 64, "{key}");
     let is_over = || lab.get(1, "/swarm").is_some_and(|it| it["RootRotationInProgress"] == false);
-    lab.wait("every board has a certificate of the new authority", is_over);
+    lab.wait("every node has a certificate from the new CA", is_over);
     for board in (1..=4).filter(|board| *board != removed) {
         let created = create(board, &format!("own-{board}"));
         assert!(created.status.success(), "{}", both(&created));

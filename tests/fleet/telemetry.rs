@@ -66,7 +66,7 @@ impl Listener {
     /// The last matching line.
     fn find(&self, holds: impl Fn(&str) -> bool) -> String {
         let lines = self.lines.lock().expect("no panic");
-        lines.iter().rfind(|line| holds(line)).expect("such a line").clone()
+        lines.iter().rfind(|line| holds(line)).expect("a matching line").clone()
     }
 
     fn has(&self, holds: impl Fn(&str) -> bool) -> bool {
@@ -101,7 +101,7 @@ fn nodes_report_to_a_broker_across_its_restarts() {
     let listener = Listener::start(&lab);
     for board in 1..=3 {
         let name = format!("\"hostname\":\"board{board}\"");
-        lab.wait("each board says how it is", || {
+        lab.wait("each node reports its state", || {
             listener.has(|line| line.contains("/state") && line.contains(&name))
         });
     }
@@ -109,12 +109,12 @@ fn nodes_report_to_a_broker_across_its_restarts() {
         let lines = listener.lines.lock().expect("no panic");
         lines.iter().filter(|line| line.ends_with("/availability online")).count()
     };
-    lab.wait("all boards are online", || online() >= 3);
+    lab.wait("all nodes are online", || online() >= 3);
     lab.docker(
         1,
         &["service", "create", "--quiet", "--name", "told", "--network", "host", "whoami"],
     );
-    lab.wait("the service is told", || {
+    lab.wait("the service is reported", || {
         listener.has(|line| line.contains("\"name\":\"told\"") && line.contains("\"running\":1"))
     });
     let said = |lab: &Lab, topic: &str, payload: &str, more: &[&str]| {
@@ -136,15 +136,15 @@ fn nodes_report_to_a_broker_across_its_restarts() {
     let lost = lab.leader(3).filter(|leader| *leader != 3).unwrap_or(2);
     let name = format!("board{lost}");
     lab.kill(lost);
-    lab.wait("the loss is told", || {
+    lab.wait("the loss is reported", || {
         listener.has(|line| line.contains("board_down") && line.contains(&name))
     });
-    lab.wait("somebody says that it is offline", || {
+    lab.wait("the node is reported offline", || {
         listener.has(|line| line.ends_with("/availability offline"))
     });
     lab.start(lost);
     lab.wait_until_whole();
-    let told = lab.get(3, "/services/told").expect("it is there");
+    let told = lab.get(3, "/services/told").expect("it exists");
     assert_eq!(told["Spec"]["Mode"]["Replicated"]["Replicas"], 2);
 
     // Everything is republished to a broker that lost its state.
@@ -153,7 +153,7 @@ fn nodes_report_to_a_broker_across_its_restarts() {
     let broker = Broker::start(&lab);
     std::thread::sleep(std::time::Duration::from_millis(500));
     let listener = Listener::start(&lab);
-    lab.wait("everything is told again", || {
+    lab.wait("everything is republished", || {
         listener.has(|line| line.contains("\"name\":\"told\""))
             && (1..=3).all(|board| {
                 listener.has(|line| line.contains(&format!("\"hostname\":\"board{board}\"")))
@@ -188,7 +188,7 @@ fn the_cluster_runs_a_builtin_broker_and_installs_a_newer_image_through_it() {
     let kept = |topic: &str| {
         client("mosquitto_sub", &[&login[..], &["-v", "-W", "1", "-t", topic]].concat())
     };
-    lab.wait("both boards report", || {
+    lab.wait("both nodes report", || {
         kept("bramble/board/+/availability").matches("online").count() == 2
     });
     assert!(client("mosquitto_sub", &["-W", "5", "-t", "#"]).contains("not authorised"));

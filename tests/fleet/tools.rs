@@ -25,7 +25,7 @@ fn traefik_the_visualizer_and_portainer_find_every_field_that_docker_gives_them(
         theirs.lines().filter(|line| !ours.lines().any(|it| it == *line)).collect();
     for field in absent.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let excused = missing.extract_if(.., |line| line.starts_with(field)).count();
-        assert!(excused > 0, "`{field}` is there: take it out of absent.txt");
+        assert!(excused > 0, "`{field}` is present: remove it from absent.txt");
     }
     assert!(missing.is_empty(), "{}", missing.join("\n"));
 }

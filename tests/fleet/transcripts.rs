@@ -30,7 +30,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(300);
 const LOOKS: [&str; 9] =
     [" ls", " ps", " info", " inspect", " logs", "curl ", " images", " services", " get "];
 
-/// A command, and what it should print.
+/// A command and its expected output.
 struct Step {
     line: usize,
     board: u8,

@@ -20,7 +20,7 @@ impl Registry {
         let mut server = project.lab.on_board(1, "docker-registry");
         server.arg("serve").arg(config).stdout(Stdio::null()).stderr(Stdio::null());
         let registry = Self(server.spawn().unwrap());
-        project.lab.wait("the registry answers", || project.reaches(1, "127.0.0.1:5001/v2/"));
+        project.lab.wait("the registry responds", || project.reaches(1, "127.0.0.1:5001/v2/"));
         registry
     }
 }

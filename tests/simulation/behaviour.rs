@@ -13,11 +13,11 @@ pub(super) struct Behaviour {
     pub(super) stopping: u64,
     /// Whether they ignore the stop signal.
     pub(super) is_stubborn: bool,
-    /// How often they can not be prepared or started.
+    /// The probability that preparing or starting a container fails.
     pub(super) refusals_percent: u64,
-    /// How long they live before they crash, if they do.
+    /// The time until a container crashes, if it does.
     pub(super) crashes_after: Option<u64>,
-    /// How long they live before their work is done, if it ever is.
+    /// The time until a container completes, if it does.
     pub(super) finishes_after: Option<u64>,
 }
 
@@ -52,7 +52,7 @@ impl Behaviour {
     }
 }
 
-/// How the containers of each service behave just now.
+/// The current container behaviour of each service.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Behaviours<'a> {
     pub(super) behaviours: &'a BTreeMap<ServiceId, Behaviour>,

@@ -31,7 +31,7 @@ pub(super) struct Board {
     /// How far its clock is ahead, in milliseconds.
     pub(super) skew: u64,
     pub(super) is_powered: bool,
-    /// Whether its daemon runs (it needs power for that).
+    /// Whether its daemon is running, which requires power.
     pub(super) is_up: bool,
     /// Its network partition. Only nodes in the same one can communicate.
     pub(super) side: u32,
@@ -53,7 +53,7 @@ pub(super) struct Board {
     pub(super) wake_at: Option<u64>,
 }
 
-/// What the agent process remembers.
+/// The agent's in-memory state.
 #[derive(Debug, Default)]
 pub(super) struct Agent {
     pub(super) assignment: Arc<Assignment>,
@@ -97,7 +97,7 @@ pub(super) struct Container {
     pub(super) is_cold: bool,
 }
 
-/// What a container's process does.
+/// The state of a container's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Process {
     Starting { since: u64 },
@@ -256,7 +256,7 @@ impl Board {
         match action {
             NodeAction::Prepare(_) => {
                 let order = assignment.tasks.iter().find(|task| task.id == id);
-                let order = order.expect("only what is assigned is prepared");
+                let order = order.expect("only assigned tasks are prepared");
                 task.spec = Some(Arc::clone(&order.spec));
                 task.phase = Phase::Preparing { since: clock };
                 let behaviour = behaviours.of(order.service);
@@ -268,7 +268,7 @@ impl Board {
             NodeAction::Start(_) => {
                 task.phase = Phase::Starting { since: clock };
                 let order = assignment.tasks.iter().find(|task| task.id == id);
-                let order = order.expect("only what is assigned is started");
+                let order = order.expect("only assigned tasks are started");
                 let behaviour = behaviours.of(order.service);
                 let container = Container {
                     service: order.service,
@@ -345,7 +345,7 @@ impl Board {
         }
     }
 
-    /// A process ends; the supervisor knows, and the agent too if there is one.
+    /// Records a process exit in the supervisor, and in the agent if it is running.
     fn end(&mut self, id: TaskId, exit_code: i32, now: u64) {
         let at = self.clock(now);
         let Some(container) = self.containers.get_mut(&id) else { return };

@@ -41,7 +41,7 @@ pub(super) struct Consensus {
 pub(super) struct Leadership {
     pub(super) place: Place,
     pub(super) since: Timestamp,
-    /// How far the cluster clock is ahead of the world's while this one leads.
+    /// The cluster clock's offset from simulated time under this leader.
     pub(super) ahead: u64,
     pub(super) former: Option<NodeId>,
     pub(super) contacts: BTreeMap<Place, Contact>,
@@ -68,7 +68,7 @@ pub(super) struct Contact {
     pub(super) on_the_way: u32,
 }
 
-/// Tells two assignments of a node apart.
+/// Identifies an assignment, to detect changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Fingerprint {
     pub(super) tasks: usize,

@@ -92,7 +92,7 @@ impl Judges {
         Ok(())
     }
 
-    /// A replica has caught up with the leader's.
+    /// Checks a replica that has caught up with the leader.
     pub(super) fn followed(&mut self, replica: &ClusterState, leader: &ClusterState) -> Verdict {
         self.checks += 1;
         replicas_agree::check(replica, leader)

@@ -19,7 +19,7 @@ use super::{
 const PATIENCE: u64 = 1_000;
 
 impl World {
-    /// The voters choose a leader, if they have none.
+    /// Elects a leader if there is none.
     pub(super) fn elect(&mut self) -> Verdict {
         self.consensus.is_electing = false;
         if self.leader().is_some() {
@@ -43,7 +43,7 @@ impl World {
         }
     }
 
-    /// A node becomes leader. The one before it may not know yet.
+    /// Makes a node the leader. Its predecessor may not have noticed yet.
     pub(super) fn take_over(&mut self, place: Place) -> Verdict {
         self.freeze();
         self.catch_up(place)?;
@@ -197,7 +197,7 @@ impl World {
         match self.leader().map(|(term, ..)| term) {
             Some(term) if term == proposal.term => return self.commit_up_to(term, ticket),
             Some(term) if is_late => {
-                let proposal = self.consensus.proposals.remove(&ticket).expect("it is there");
+                let proposal = self.consensus.proposals.remove(&ticket).expect("it exists");
                 return self.commit(term, ticket, &proposal);
             }
             _ => {}
@@ -220,7 +220,7 @@ impl World {
 
     fn commit_up_to(&mut self, term: u64, ticket: u64) -> Verdict {
         for ticket in self.tickets_of(term).into_iter().filter(|it| *it <= ticket) {
-            let proposal = self.consensus.proposals.remove(&ticket).expect("it is there");
+            let proposal = self.consensus.proposals.remove(&ticket).expect("it exists");
             self.commit(term, ticket, &proposal)?;
             if self.leader().is_none_or(|(leading, ..)| leading != term) {
                 break;
@@ -235,13 +235,13 @@ impl World {
         let tickets = self.tickets_of(before);
         let kept = self.random.index(tickets.len() + 1);
         for ticket in tickets.into_iter().take(kept) {
-            let proposal = self.consensus.proposals.remove(&ticket).expect("it is there");
+            let proposal = self.consensus.proposals.remove(&ticket).expect("it exists");
             self.commit(term, ticket, &Proposal { is_late: true, ..proposal })?;
         }
         Ok(())
     }
 
-    /// What the leader of a term has proposed, in order.
+    /// The tickets of a term's pending proposals, in order.
     fn tickets_of(&self, term: u64) -> Vec<u64> {
         let proposals = self.consensus.proposals.iter();
         proposals.filter(|(_, it)| it.term == term && !it.is_late).map(|(it, _)| *it).collect()
@@ -271,7 +271,7 @@ impl World {
         };
         let is_whole = outcomes.iter().all(Result::is_ok);
         let known = Committed { leaving, planned_at, is_whole };
-        let state = &self.boards[leader].replica.as_ref().expect("it was there").state;
+        let state = &self.boards[leader].replica.as_ref().expect("it exists").state;
         self.judges.committed(state, &known)?;
         self.after_volume_commit(ticket, [&before, &after]);
         self.after_commit(term, ticket, proposal);
@@ -368,7 +368,7 @@ fn planned(plan: &planner::Plan) -> String {
     text.join("; ")
 }
 
-/// A command on one line.
+/// Formats a command on one line.
 pub(super) fn short(command: &Command) -> String {
     match command {
         Command::CreateService { id, spec } | Command::UpdateService { id, spec, .. } => {

@@ -54,10 +54,10 @@ const REST: u64 = 70_000;
 /// The timeout for a healed world to converge.
 const REST_WITHIN: u64 = 20 * MINUTE;
 
-/// How a world is run.
+/// Simulation options.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Options {
-    /// Whether everything that happens is printed.
+    /// Whether to print every event.
     pub is_traced: bool,
     /// Whether heartbeat responses can overtake a changed assignment. This shows why the product
     /// forbids it.
@@ -75,13 +75,13 @@ pub struct Options {
 /// The statistics of a successful run.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Summary {
-    /// Milliseconds simulated.
+    /// The simulated time in milliseconds.
     pub simulated: u64,
-    /// Events that happened.
+    /// The number of processed events.
     pub events: u64,
-    /// Entries in the log.
+    /// The number of log entries.
     pub entries: u64,
-    /// Checks of invariants.
+    /// The number of invariant checks.
     pub checks: u64,
     /// The number of times that the cluster converged.
     pub rests: u64,
@@ -121,11 +121,11 @@ impl fmt::Display for Summary {
 pub struct Failure {
     /// The world's seed.
     pub seed: u64,
-    /// How many hours were asked for.
+    /// The requested duration in simulated hours.
     pub hours: u64,
-    /// How it was run.
+    /// The run's options.
     pub options: Options,
-    /// When it happened, in milliseconds of the world.
+    /// The simulated time of the violation, in milliseconds.
     pub at: u64,
     /// An invariant violation.
     pub breach: Breach,
@@ -151,7 +151,7 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// Simulates one world for so many hours of its time.
+/// Runs one world for `hours` of simulated time.
 pub fn simulate(seed: u64, hours: u64, options: Options) -> Result<Summary, Failure> {
     let mut world = World::new(seed, options);
     let started_at = world.now;

@@ -128,7 +128,7 @@ impl World {
     }
 }
 
-/// Networks come and go; removing one is refused while it is in use.
+/// Creates or removes a network. Removal is rejected while the network is in use.
 fn network_wish(state: &ClusterState, number: u64) -> Option<Command> {
     let last = state.networks().values().find(|network| !network.spec.is_ingress);
     match (number % 13, last) {
@@ -262,7 +262,7 @@ fn service(random: &mut Random, number: u64) -> (ServiceSpec, Behaviour) {
     (spec, behaviour)
 }
 
-/// Makes it a service with data, of which no two tasks may use the same at a time.
+/// Adds a local volume, and makes updates stop-first so that no two tasks use it at once.
 fn give_volume(spec: &mut ServiceSpec) {
     let kind = MountKind::Volume {
         name: "data".to_owned(),

@@ -16,12 +16,12 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// 128 bits, for an id.
+    /// A random 128-bit ID.
     pub fn id(&mut self) -> u128 {
         (u128::from(self.draw()) << 64) | u128::from(self.draw())
     }
 
-    /// A number of `low..=high`.
+    /// A number in `low..=high`.
     pub const fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.draw() % (high - low + 1)
     }
@@ -33,14 +33,14 @@ impl Random {
 
     /// An index below `length`, which is not 0.
     pub fn index(&mut self, length: usize) -> usize {
-        usize::try_from(self.draw() % length as u64).expect("below a usize")
+        usize::try_from(self.draw() % length as u64).expect("it fits a usize")
     }
 
     pub fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
         choices[self.index(choices.len())].clone()
     }
 
-    /// A waiting time with this mean, in milliseconds: mostly short, sometimes several times that.
+    /// A delay with this mean, in milliseconds: usually short, sometimes several times the mean.
     pub const fn wait(&mut self, mean: u64) -> u64 {
         let halves = self.draw().trailing_zeros() as u64;
         1 + mean * halves / 2 + self.draw() % mean

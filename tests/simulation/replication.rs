@@ -40,7 +40,7 @@ pub type Counts = BTreeMap<String, u64>;
 pub struct Failure {
     /// The world's seed.
     pub seed: u64,
-    /// What happened.
+    /// The invariant violation.
     pub breach: Breach,
 }
 

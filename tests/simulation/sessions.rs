@@ -15,16 +15,16 @@ use super::{
     world::{Event, World},
 };
 
-/// Between two heartbeats, in milliseconds.
+/// The heartbeat interval in milliseconds.
 const HEARTBEAT: u64 = 200;
 /// The maximum age of a leader's quorum confirmation in a response.
 const QUORUM_AGE: u64 = 100;
-/// How long a heartbeat and its answer take.
+/// The round-trip time of a heartbeat.
 const ROUND_TRIP: u64 = 10;
 
 impl World {
-    /// When the node was last confirmed by the quorum: heartbeats are not events of their own. The
-    /// leader sends what has changed before it answers.
+    /// The node's last quorum confirmation. It is computed, because heartbeats are not events. The
+    /// leader sends a changed assignment before its heartbeat response.
     pub(super) fn confirmed_at(&self, place: Place) -> Option<u64> {
         let board = &self.boards[place];
         let known = board.agent.confirmed_at;
@@ -44,7 +44,7 @@ impl World {
         known.max(sent_at.map(|sent_at| sent_at - QUORUM_AGE))
     }
 
-    /// Whether the node's session is alive at both ends and on the way.
+    /// Whether the node's session is open at both ends and the link is up.
     pub(super) fn is_through(&self, place: Place) -> bool {
         let Some(session) = self.boards[place].agent.session else { return false };
         let Some(leadership) = self.consensus.leaderships.get(&session.term) else { return false };
@@ -96,7 +96,7 @@ impl World {
         }
     }
 
-    /// A node without a session looks for a leader.
+    /// Connects a node without a session to a leader, if it can reach one.
     pub(super) fn connect(&mut self, place: Place) {
         if !self.boards[place].is_up || self.is_through(place) {
             return;
@@ -176,7 +176,7 @@ impl World {
         self.look(place, 10);
     }
 
-    /// Nodes whose tasks have changed get their assignments soon.
+    /// Schedules the dispatch of assignments to nodes whose tasks have changed.
     pub(super) fn dispatch_all(&mut self, term: u64) {
         self.close_removed(term);
         let Some(leadership) = self.consensus.leaderships.get(&term) else { return };
@@ -268,7 +268,7 @@ impl World {
         self.schedule_in(delay, Event::Connect(place));
     }
 
-    /// An assignment arrives, maybe twice, maybe after a newer one, maybe of an old session.
+    /// Receives an assignment, which may be duplicated, reordered or from an old session.
     pub(super) fn assigned(
         &mut self,
         place: Place,
@@ -303,7 +303,7 @@ impl World {
         Ok(())
     }
 
-    /// The agent's reports go to its leader, if it has one.
+    /// Sends the agent's reports to its leader, if it has one.
     pub(super) fn report(&mut self, place: Place, reports: Vec<TaskReport>) {
         let Some(session) = self.boards[place].agent.session.filter(|_| !reports.is_empty()) else {
             return;

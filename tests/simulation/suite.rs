@@ -31,7 +31,7 @@ fn regression_seeds_pass() {
     println!("committed seeds: {total}");
 }
 
-/// Whatever the seed, no invariant breaks.
+/// The invariants hold for any seed.
 #[test]
 fn fresh_seeds_pass() {
     let worlds: Vec<(u64, u64)> = (now()..).take(FRESH_HOURS).map(|seed| (seed, 1)).collect();
@@ -40,10 +40,9 @@ fn fresh_seeds_pass() {
 
 /// A heartbeat response confirms the node's current assignment.
 #[test]
-fn an_answer_that_overtakes_a_changed_assignment_lets_a_task_run_twice() {
+fn a_response_that_overtakes_a_changed_assignment_lets_a_task_run_twice() {
     let options = Options { answers_overtake: true, ..Options::default() };
-    let failure =
-        (7..200).find_map(|seed| simulate(seed, 1, options).err()).expect("a world breaks");
+    let failure = (7..200).find_map(|seed| simulate(seed, 1, options).err()).expect("a run fails");
     assert_eq!(failure.breach.invariant, "task_never_runs_on_two_nodes", "{failure}");
 }
 
@@ -74,8 +73,7 @@ fn a_stray_copy_is_not_preferred_to_that_of_a_removed_service() {
 #[test]
 fn a_start_on_another_volume_without_consent_is_detected() {
     let options = Options { tracks_volumes: true, ignores_consent: true, ..Options::default() };
-    let failure =
-        (1..20).find_map(|seed| simulate(seed, 1, options).err()).expect("a world breaks");
+    let failure = (1..20).find_map(|seed| simulate(seed, 1, options).err()).expect("a run fails");
     assert_eq!(failure.breach.invariant, "task_finds_its_data", "{failure}");
 }
 
@@ -86,8 +84,7 @@ fn a_volume_has_one_writer_while_services_are_renamed() {
         simulate(seed, 1, options).unwrap_or_else(|failure| panic!("{failure}"));
     }
     let weakened = Options { skips_handover: true, ..options };
-    let failure =
-        (1..20).find_map(|seed| simulate(seed, 1, weakened).err()).expect("a world breaks");
+    let failure = (1..20).find_map(|seed| simulate(seed, 1, weakened).err()).expect("a run fails");
     assert_eq!(failure.breach.invariant, "data_is_handed_over", "{failure}");
 }
 
@@ -126,17 +123,17 @@ fn each_weakening_of_the_replication_protocol_is_detected() {
     }
 }
 
-/// The same seed is the same world: a failure can be replayed.
+/// A seed determines the whole run, so a failure can be replayed.
 #[test]
 fn runs_with_one_seed_are_identical() {
     for seed in [5, 36] {
-        let stories =
-            [(); 2].map(|()| simulate(seed, 1, Options::default()).expect("it holds").to_string());
+        let stories = [(); 2]
+            .map(|()| simulate(seed, 1, Options::default()).expect("the run passes").to_string());
         assert_eq!(stories[0], stories[1]);
     }
 }
 
-/// Simulates worlds; the first failure ends it.
+/// Simulates worlds until the first failure.
 fn run(worlds: &[(u64, u64)]) -> Summary {
     let mut total = Summary::default();
     for (seed, hours) in worlds {
@@ -148,7 +145,7 @@ fn run(worlds: &[(u64, u64)]) -> Summary {
     total
 }
 
-/// Milliseconds keep it short to type; the runs of a day do not overlap.
+/// The time as a seed. Milliseconds are short to type, and keep runs on one day from overlapping.
 fn now() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
     u64::try_from(since.as_millis()).expect("before the year 500 million")
@@ -156,7 +153,7 @@ fn now() -> u64 {
 
 fn seed_files() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
-    let entries = fs::read_dir(folder).expect("tests/simulation/seeds is there");
+    let entries = fs::read_dir(folder).expect("tests/simulation/seeds exists");
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
     paths.sort();
     paths

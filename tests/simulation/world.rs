@@ -27,9 +27,9 @@ pub(super) enum Event {
     Disturb,
     /// An operator makes a request.
     Operate,
-    /// The power goes, unless the daemon has restarted since.
+    /// A node loses power, unless its daemon has restarted since.
     PowerOff { place: Place, daemon_life: u64 },
-    /// The power comes back.
+    /// A node's power returns.
     PowerOn(Place),
     /// The daemon starts.
     DaemonUp { place: Place, daemon_life: u64 },
@@ -37,7 +37,7 @@ pub(super) enum Event {
     LeaseEnd { place: Place, power_life: u64 },
     /// A node moves to another network partition.
     Move { place: Place, side: u32 },
-    /// The voters choose a leader, if they need one.
+    /// The voters elect a leader, if they need one.
     Elect,
     /// A deposed leader steps down.
     Resign(u64),
@@ -49,7 +49,7 @@ pub(super) enum Event {
     Lead(u64),
     /// A leader sends a node its assignment.
     Dispatch { term: u64, place: Place },
-    /// A node looks for a leader.
+    /// A node tries to connect to a leader.
     Connect(Place),
     /// An assignment arrives.
     Assigned { place: Place, session: u64, assignment: Arc<Assignment>, is_copy: bool },
@@ -69,7 +69,7 @@ pub(super) enum Event {
     Effect { place: Place, power_life: u64, daemon_life: u64, task: TaskId, effect: Effect },
 }
 
-/// How the simulated worlds differ from each other.
+/// The parameters that vary between simulated worlds.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Conditions {
     /// The number of nodes.
@@ -205,7 +205,7 @@ impl World {
         Ok(())
     }
 
-    /// Wakes a node's agent within so many milliseconds.
+    /// Wakes a node's agent within the given number of milliseconds.
     pub(super) fn look(&mut self, place: Place, within: u64) {
         let at = self.now + self.random.between(1, within);
         let board = &mut self.boards[place];
@@ -234,7 +234,7 @@ impl World {
         // A partitioned agent wakes on the next heartbeat response.
         let answer_at = (is_cut_off && self.is_through(place)).then_some(self.now + 200);
         if let Some(wake_at) = [wake_at, answer_at].into_iter().flatten().min() {
-            // The agent's timers are exact to some milliseconds.
+            // The agent's timers have a few milliseconds of jitter.
             let at = wake_at.max(self.now + 1) + self.random.between(0, 10);
             self.boards[place].wake_at = Some(at);
             self.schedule(at, Event::Round(place));
@@ -269,7 +269,7 @@ impl World {
         Ok(())
     }
 
-    /// How the containers of a service behave just now.
+    /// The current behaviour of a service's containers.
     pub(super) fn behaviour(&self, service: ServiceId) -> Behaviour {
         Behaviours { behaviours: &self.behaviours, is_healing: self.is_healing }.of(service)
     }
@@ -355,7 +355,7 @@ impl World {
         })
     }
 
-    /// The containers that are alive, wherever.
+    /// The live containers on all nodes.
     pub(super) fn live(&self) -> impl Iterator<Item = (Place, TaskId)> {
         self.boards.iter().enumerate().flat_map(|(place, board)| {
             let live = |process| matches!(process, Process::Live { .. });
@@ -365,11 +365,11 @@ impl World {
     }
 }
 
-/// The replica that has seen most of the log.
+/// The most up-to-date replica.
 pub(super) fn newest(boards: &[Board]) -> &ClusterState {
     let replicas = boards.iter().filter_map(|board| board.replica.as_ref());
     let newest = replicas.max_by_key(|replica| replica.state.version());
-    &newest.expect("some board votes").state
+    &newest.expect("there is a voter").state
 }
 
 /// A node with a blank SD card.

@@ -34,10 +34,10 @@ pub(crate) struct Bench {
 
 impl Bench {
     pub(crate) fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let keys = KeyPair::generate_unencrypted_keypair().expect("keys");
         let trust = folder.path().join("trust");
-        fs::create_dir(&trust).expect("a folder");
+        fs::create_dir(&trust).expect("a directory");
         let public = keys.pk.to_box().expect("a key").into_string();
         fs::write(trust.join("current.pub"), public).expect("a key");
         let fresh = folder.path().join("fresh.img");

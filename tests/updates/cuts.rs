@@ -56,7 +56,7 @@ fn settle(machine: &Machine) -> (Slot, u64) {
         }
         last = Some(found);
     }
-    panic!("the machine never comes to rest");
+    panic!("the machine never stabilizes");
 }
 
 fn cut_everywhere(way: Way) {
@@ -80,7 +80,7 @@ fn cut_everywhere(way: Way) {
             // Only the last write commits the update, so the old slot boots.
             assert_eq!(settle(&machine), (Slot::A, 1), "{context}");
             assert_eq!(update(&machine, &Power::steady(), &file, &bench), Step::Done, "{context}");
-            assert_eq!(settle(&machine), (Slot::B, 2), "{context}: then again, whole");
+            assert_eq!(settle(&machine), (Slot::B, 2), "{context}: the retry completes");
         }
     }
 }

@@ -45,7 +45,7 @@ fn an_older_version_or_counter_is_refused() {
     let error = refused(&bench, &bench.update(2), &now);
     assert!(matches!(error, InstallError::Older { running_counter: 21, .. }), "{error}");
     now.counter = 20;
-    assert!(try_install(&bench, &bench.update(2), &now).0.is_ok(), "the same again may be");
+    assert!(try_install(&bench, &bench.update(2), &now).0.is_ok(), "a reinstall is allowed");
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn a_body_that_does_not_match_the_signed_header_is_refused() {
     assert!(matches!(try_install(&bench, &swapped, &now).0, Err(InstallError::Digest)));
 }
 
-/// The body begins where gzip's magic does.
+/// The length of the body, which starts at gzip's magic bytes.
 fn body_bytes(file: &[u8]) -> usize {
     let at = file.windows(3).position(|window| window == [0x1f, 0x8b, 0x08]).expect("gzip");
     file.len() - at

@@ -64,7 +64,7 @@ impl Machine {
     /// The version that a boot starts. Asserts that the kernel is intact.
     pub(crate) fn version(&self, boot: &Boot) -> u64 {
         let found = std::fs::read(&boot.kernel).expect("a kernel");
-        (1..=3).find(|version| kernel(*version) == found).expect("the whole kernel of a version")
+        (1..=3).find(|version| kernel(*version) == found).expect("an intact kernel")
     }
 
     pub(crate) fn install(
@@ -124,7 +124,7 @@ fn a_committed_trial_persists() {
         let is_counted = way == Way::Counted;
         let expected = if is_counted { BootVerdict::Trial } else { BootVerdict::Settled };
         assert_eq!(verdict, expected);
-        assert_eq!(card.default_slot().expect("a card"), Slot::A, "not kept yet");
+        assert_eq!(card.default_slot().expect("a card"), Slot::A, "not committed yet");
         card.commit(Slot::B).expect("a commit");
         for reset in [Reset::Reboot, Reset::Power] {
             assert_eq!(machine.boot(reset).slot, Slot::B, "{way:?} {reset:?}");
@@ -186,7 +186,7 @@ fn the_best_backend_is_selected() {
     let sources = Sources { proc: bench.path("no-proc"), sys: bench.path("no-sys") };
     let machine = Machine::new(&bench, "emulated", Way::Emulator);
     let mut card = machine.card(&Power::steady());
-    assert_eq!(choose_try_boot(&mut card, &sources).name(), "counted", "nobody offers");
+    assert_eq!(choose_try_boot(&mut card, &sources).name(), "counted", "no flag is offered");
     machine.boot(Reset::Power);
     assert_eq!(choose_try_boot(&mut card, &sources).name(), "firmware");
     let old = Machine::new(&bench, "old", Way::Counted);

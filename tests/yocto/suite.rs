@@ -82,7 +82,7 @@ fn workspace_crates_are_skipped_and_both_versions_of_a_dependency_are_fetched() 
 #[test]
 fn the_recipe_has_the_version_of_the_firmware() {
     let path = layer().join(format!("{RECIPE}_{}.bb", env!("CARGO_PKG_VERSION")));
-    assert!(path.exists(), "{} is what the recipe is called", path.display());
+    assert!(path.exists(), "the recipe must be named {}", path.display());
 }
 
 /// Overrides distinguish recipes from distributions only by name.
@@ -96,7 +96,7 @@ fn no_recipe_has_the_name_of_the_distribution() {
     assert!(!distros.is_empty(), "there is a distribution");
     for recipe in files().iter().filter(|path| path.ends_with(".bb")) {
         let name = stem(recipe).split('_').next().unwrap_or_default().to_owned();
-        assert!(!distros.contains(&name), "{recipe}: the distribution is called so");
+        assert!(!distros.contains(&name), "{recipe} has the distribution's name");
     }
 }
 
@@ -109,7 +109,7 @@ fn layouts_are_where_wic_looks_and_recipes_name_them() {
         }
         for line in read(&path).lines().filter(|line| line.starts_with("WKS_FILE")) {
             let name = line.split('"').nth(1).unwrap_or_default();
-            assert!(layer().join("files/wic").join(name).exists(), "{path}: {name} is not there");
+            assert!(layer().join("files/wic").join(name).exists(), "{path}: {name} is missing");
         }
     }
 }
@@ -119,7 +119,7 @@ fn the_layer_declares_its_metadata_and_maintainer() {
     for (name, word) in
         [("README.md", "@"), ("SECURITY.md", "@"), ("COPYING.MIT", "WITHOUT WARRANTY")]
     {
-        assert!(read(name).contains(word), "{name} does not say {word}");
+        assert!(read(name).contains(word), "{name} does not contain {word}");
     }
     let conf = read("conf/layer.conf");
     for line in
@@ -173,7 +173,7 @@ fn the_local_files_of_every_recipe_exist() {
             let is_licence = name == "LICENSE" || name.starts_with('$');
             let is_there = files().iter().any(|file| file.ends_with(&format!("files/{name}")));
             let is_template = layer().join("../../firmware/config/src").join(name).is_file();
-            assert!(is_licence || is_there || is_template, "{path}: {name} is nowhere");
+            assert!(is_licence || is_there || is_template, "{path}: {name} is missing");
         }
     }
 }
@@ -207,7 +207,7 @@ fn files() -> Vec<String> {
     let mut found = Vec::new();
     let mut folders = vec![layer()];
     while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).expect("a folder") {
+        for entry in fs::read_dir(folder).expect("a directory") {
             let path = entry.expect("an entry").path();
             if path.is_dir() {
                 folders.push(path);

@@ -1,4 +1,5 @@
-//! The faults of the campaign. Each starts from a healthy volume and leaves the repair to its caller.
+//! The faults of the soak test. Each starts from a healthy volume and leaves the repair to its
+//! caller.
 
 use std::{thread, time::Duration};
 
@@ -13,7 +14,7 @@ use crate::{
     machine::{API_READY, BOOT, Machine},
 };
 
-/// The node that keeps its data on a USB disk, in campaigns that unplug it.
+/// The node that keeps its data on a USB disk, in runs that unplug it.
 pub const USB_NODE: u8 = 2;
 
 pub struct Fault {

@@ -83,7 +83,7 @@ fn longest_gap(cluster: &Cluster, first: usize) -> f64 {
     times[first..].windows(2).map(|pair| (pair[1] - pair[0]).as_secs_f64()).fold(0.0, f64::max)
 }
 
-/// On the card that is written most.
+/// The bytes written per row on the node that writes the most.
 fn bytes_per_row(cluster: &Cluster) -> f64 {
     cluster.on_both(|node| cluster.shell(node, "sync"));
     let (before, rows) = (bytes_written(cluster), cluster.rows());

@@ -98,7 +98,7 @@ impl Cluster {
             self.on_both(|node| self.try_shell(node, "sync"));
             self.on_both(|node| self.try_shell(node, "checksum_copy")).into_iter().collect()
         };
-        let sums = self.until("both copies are at rest", || {
+        let sums = self.until("both copies are idle", || {
             let first = checksums()?;
             if first[0] == first[1] {
                 return Some(first);

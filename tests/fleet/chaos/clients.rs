@@ -154,7 +154,7 @@ impl Clients {
                 continue;
             }
             self.reads.fetch_add(1, Ordering::Relaxed);
-            let now = services(&answer.body).expect("services of ours alone");
+            let now = services(&answer.body).expect("only the test's services");
             let took = asked.elapsed().as_secs_f64();
             let promises = promises.still_good(&self.ledger());
             let complaints = promises.broken_by(&now).into_iter().chain(goes_back(&last, &now));

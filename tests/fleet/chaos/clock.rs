@@ -63,7 +63,7 @@ fn place_of_function(vdso: &[u8]) -> io::Result<u64> {
     let symbols = String::from_utf8_lossy(&symbols);
     let line = symbols.lines().find(|line| line.contains("__vdso_clock_gettime"));
     let place = line.and_then(|line| u64::from_str_radix(line.get(..16)?, 16).ok());
-    Ok(place.expect("the kernel has such a function"))
+    Ok(place.expect("the vDSO has the function"))
 }
 
 #[cfg(target_arch = "x86_64")]

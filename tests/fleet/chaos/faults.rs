@@ -112,7 +112,7 @@ pub(super) fn replace_card(random: &mut Random, lab: &Lab, disks: &[Disk]) {
     lab.kill(board);
     disk.wipe();
     lab.start(board);
-    lab.wait("its old self is removed", || {
+    lab.wait("its old identity is removed", || {
         lab.try_docker(witness, &["node", "rm", "--force", nodes.trim()]).status.success()
     });
 }

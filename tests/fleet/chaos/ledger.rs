@@ -273,7 +273,7 @@ mod tests {
         let wanted = Wanted { replicas, revision: 0 };
         let mut answer = json!([{"ID": "x", "Version": {"Index": 7}}]);
         answer[0]["Spec"] = specification("chaos-1", marks, wanted);
-        services(&answer).expect("it is understood")
+        services(&answer).expect("it is valid")
     }
 
     /// A ledger in which scaling a service from one replica to two had this outcome.

@@ -1,4 +1,4 @@
-//! A real Home Assistant on the host network answers through its route on every node.
+//! A real Home Assistant on the host network is reachable through its route on every node.
 
 use std::{env, path::Path};
 

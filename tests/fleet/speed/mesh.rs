@@ -60,17 +60,10 @@ fn among_two_hundred_tasks_a_new_one_promptly_updates_its_own_elements_on_every_
             let its = changes.iter().filter(move |(by, _, line)| {
                 *by == board && line.starts_with("add") && line.contains(" service-")
             });
-            assert_eq!(
-                its.clone().count(),
-                30,
-                "its 15 slots are lent to the others, and come back"
-            );
-            its.rev()
-                .find(|(_, _, line)| line.contains(&format!(" {ip} ")))
-                .expect("it leads there")
-                .1
+            assert_eq!(its.clone().count(), 30, "its 15 buckets are reassigned and then restored");
+            its.rev().find(|(_, _, line)| line.contains(&format!(" {ip} "))).expect("it connects").1
         };
-        let last = (1..=5).map(on_board).max().expect("there are boards");
+        let last = (1..=5).map(on_board).max().expect("there are nodes");
         times.push(last.duration_since(started).as_secs_f64() * 1e3);
     }
     for mut monitor in monitors {

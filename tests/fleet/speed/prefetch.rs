@@ -28,7 +28,7 @@ fn a_large_image_fails_over_without_its_registry() {
 
     let started = Instant::now();
     lab.cut(lost);
-    lab.wait("the service answers again", || answers(&project, lost % 3 + 1));
+    lab.wait("the service responds again", || answers(&project, lost % 3 + 1));
     figures::tell("failover-large-image", started.elapsed().as_secs_f64(), "s");
 }
 
@@ -43,7 +43,7 @@ fn a_slow_download_does_not_lengthen_the_outage_of_an_update() {
 
     project.run(&format!("docker service update -d --image {new} web"));
     let (mut answered_at, mut outage) = (Instant::now(), Duration::ZERO);
-    lab.wait("the new version answers", || {
+    lab.wait("the new version responds", || {
         let service = lab.get(1, "/services/web");
         let is_updated = service.is_some_and(|it| it["UpdateStatus"]["State"] == "completed");
         let is_up = answers(&project, 1);

@@ -20,7 +20,7 @@ struct Writer<S>(BufReader<S>);
 
 impl Writer<UnixStream> {
     fn at(lab: &Lab, board: u8) -> Self {
-        Self(BufReader::new(UnixStream::connect(lab.socket(board)).expect("the board answers")))
+        Self(BufReader::new(UnixStream::connect(lab.socket(board)).expect("the node responds")))
     }
 }
 
@@ -32,15 +32,15 @@ impl<S: Read + Write> Writer<S> {
             body.len()
         );
         let request = format!("POST {path} HTTP/1.1\r\n{head}\r\n\r\n{body}");
-        self.0.get_mut().write_all(request.as_bytes()).expect("the board listens");
-        let lines = (&mut self.0).lines().map(|line| line.expect("it answers"));
+        self.0.get_mut().write_all(request.as_bytes()).expect("the node listens");
+        let lines = (&mut self.0).lines().map(|line| line.expect("it responds"));
         let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
         assert!(head[0].starts_with("HTTP/1.1 20"), "{head:?}");
         let length = head
             .iter()
             .find_map(|it| it.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
         let mut answer = vec![0; length.expect("a length")];
-        self.0.read_exact(&mut answer).expect("it answers");
+        self.0.read_exact(&mut answer).expect("it responds");
         answer
     }
 
@@ -97,7 +97,7 @@ fn a_write_costs_the_same_among_ten_thousand_tasks() {
         });
     }
     let leading = labs.each_ref().map(|lab| lab.leader(1));
-    assert_eq!(leading, leaders.map(Some), "neither lists nor writes cost a leader its lead");
+    assert_eq!(leading, leaders.map(Some), "neither lists nor writes cause an election");
     let [empty, full, follower, heard] = times.map(figures::median);
     println!("a write takes {:.2} ms", empty * 1e3);
     figures::tell("write-large-state", full / empty, "times");

@@ -81,7 +81,7 @@ impl Journal {
             .lock()
             .unwrap()
             .push(server.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-        lab.wait("the registry answers", || self.project.reaches(node, "127.0.0.1:5001/v2/"));
+        lab.wait("the registry responds", || self.project.reaches(node, "127.0.0.1:5001/v2/"));
     }
 
     /// Moves the tag to a new version, and returns its number.

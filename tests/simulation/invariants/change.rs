@@ -1,4 +1,4 @@
-//! What an entry of the log has changed.
+//! The changes that a log entry has made.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -13,18 +13,18 @@ pub(in super::super) struct Past {
     pub(in super::super) node: Option<NodeId>,
 }
 
-/// What is known of an entry besides its commands.
+/// The metadata of a committed entry.
 #[derive(Debug, Default)]
 pub(in super::super) struct Committed {
     /// The nodes that had announced a shutdown when the leader planned.
     pub(in super::super) leaving: BTreeSet<NodeId>,
     /// The version that it was planned against, if it was planned.
     pub(in super::super) planned_at: Option<Version>,
-    /// Whether none of it was rejected.
+    /// Whether all of its commands were accepted.
     pub(in super::super) is_whole: bool,
 }
 
-/// A task that an entry has created or changed, and what was true of it before.
+/// A task that an entry has created or changed, with its previous state.
 #[derive(Debug)]
 pub(in super::super) struct Change<'a> {
     pub(in super::super) task: &'a Arc<Task>,

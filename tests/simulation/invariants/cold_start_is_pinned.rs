@@ -1,5 +1,5 @@
-//! **A cold start runs only pinned tasks.** A container that starts without a quorum is global or has
-//! local data, and does not say `on_partition: stop`.
+//! **A cold start runs only pinned tasks.** A container that starts without a quorum is global or
+//! has local data, and does not set `on_partition: stop`.
 
 use bramble_cluster::{OnPartition, Slot, TaskId};
 

@@ -132,7 +132,7 @@ fn check_service(state: &ClusterState, service: &Service) -> Verdict {
     Ok(())
 }
 
-/// A task that should run does, or there is a reason why not.
+/// Checks that a task whose desired state is `running` is running, or has a reason not to be.
 fn check_claim(state: &ClusterState, service: &Service, task: &Task) -> Verdict {
     let policy = &task.spec.restart;
     let is_used_up = policy.max_attempts != 0 && task.restarts.in_window >= policy.max_attempts;

@@ -1,5 +1,5 @@
 //! **Replicas agree.** Every voter that has applied the same entries holds the same state, whether
-//! it applied them one by one or took over a snapshot on the way.
+//! it applied them one by one or installed a snapshot.
 
 use bramble_cluster::{ClusterState, snapshot};
 

@@ -130,7 +130,7 @@ fn begins(
                 && claims(state, service, task.slot)
                     .any(|other| other.id != task.id && ran(&other.id))
         }
-        // A running task is asked to stop, and nothing else is meant to run in its place.
+        // A running task is being stopped, and its slot has no other desired task.
         Some(past) => {
             past.desired == DesiredState::Running
                 && task.desired == DesiredState::Shutdown
@@ -143,7 +143,7 @@ fn begins(
     }
 }
 
-/// Whether the task's node is there and may keep it.
+/// Whether the task is unassigned, or its node is ready and still eligible.
 fn is_served(state: &ClusterState, task: &Task) -> bool {
     let Some(id) = task.node else { return true };
     state.node(id).is_some_and(|node| {

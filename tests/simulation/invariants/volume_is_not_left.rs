@@ -1,7 +1,7 @@
-//! **A volume is not left.** Once a container of a slot has run with a local volume, as far as the log
-//! knows, the slot is filled on no other node, unless the service's owner says that it may be or the
-//! node was removed. This
-//! is the rule for clusters that do not track volumes yet; `task_finds_its_data` covers the others.
+//! **A volume is not left.** Once the log records that a slot's container has run with a local
+//! volume, the slot is scheduled on no other node, unless the service allows it or the node was
+//! removed. This is the rule for clusters that do not track volumes yet; `task_finds_its_data`
+//! covers the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +14,10 @@ use super::{
 
 const NAME: &str = "volume_is_not_left";
 
-/// Where the volumes are.
+/// The locations of local volumes.
 #[derive(Debug, Default)]
 pub(super) struct Volumes {
-    /// Of each slot, and which entry created the task that ran there.
+    /// For each slot, the creation version and the node of the newest task that has run.
     places: BTreeMap<(ServiceId, Slot), (Version, NodeId)>,
     /// The services that could leave their volumes before the last entry, which may have revoked
     /// that.

@@ -5,7 +5,7 @@ pub(super) type Contents = usize;
 
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// What each write, from 1, was made on.
+    /// The parent of each write. Writes are numbered from 1.
     parents: Vec<Contents>,
     /// The latest write that was acknowledged to the application.
     pub(super) acknowledged: Contents,

@@ -41,10 +41,10 @@ pub(super) struct Host {
     pub(super) leaderless_until: u64,
     pub(super) unlinked_until: u64,
     pub(super) failing_until: u64,
-    /// When the disk completes nothing.
+    /// The period in which the disk completes no I/O.
     pub(super) hang: Range<u64>,
     pub(super) unmountable_until: u64,
-    /// The disk has no room for a new or larger image.
+    /// The disk has no space for a new or larger image.
     pub(super) full_until: u64,
     /// The disk fails, and its images cannot be found.
     pub(super) unplugged_until: u64,
@@ -53,7 +53,7 @@ pub(super) struct Host {
     pub(super) daemon: Daemon,
 }
 
-/// What a host has of one volume.
+/// A host's state for one volume.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Replica {
     /// The size at which the volume is full.
@@ -63,7 +63,7 @@ pub(super) struct Replica {
     pub(super) device: Option<Device>,
 }
 
-/// What a crash of the daemon erases.
+/// The daemon's in-memory state, which a crash erases.
 #[derive(Debug, Default)]
 pub(super) struct Daemon {
     pub(super) known: Option<Arc<(ClusterState, Assignment)>>,
@@ -95,7 +95,7 @@ pub(super) struct Image {
     /// The size of its DRBD device.
     pub(super) device_size: u64,
     pub(super) cached: Contents,
-    /// What survives a power cut.
+    /// The contents that survive a power cut.
     pub(super) flushed: Contents,
     /// False for a blank image and during a resync. A stale image is consistent.
     pub(super) is_consistent: bool,
@@ -124,7 +124,7 @@ pub(super) struct Site {
     pub(super) random: Random,
     pub(super) weakening: Option<Weakening>,
     pub(super) counts: Counts,
-    /// In milliseconds.
+    /// The simulated time in milliseconds.
     pub(super) now: u64,
     pub(super) state: ClusterState,
     pub(super) hosts: Vec<Host>,
@@ -136,7 +136,7 @@ pub(super) struct Site {
     is_traced: bool,
     heard: Heard,
     planner: Planner,
-    /// By commit time and ticket.
+    /// The pending proposals, by commit time and ticket.
     proposals: BTreeMap<(u64, u64), Vec<Command>>,
 }
 

@@ -1,4 +1,4 @@
-//! What people do in a world with tracked volumes: deploy, remove, move, restore and discard.
+//! Operator requests in a world with tracked volumes: deploy, remove, move, restore and discard.
 
 use std::sync::Arc;
 

@@ -70,7 +70,7 @@ fn damage_photo(card: &Path) {
     card.write_all_at(b"?", offset.unwrap()).unwrap();
 }
 
-/// A restore needs room for the old and the new files.
+/// A restore needs space for the old and the new files.
 fn fill(cluster: &mut Cluster) {
     println!("filling {UPLOADS}");
     let write = "dd if=/dev/urandom of=large bs=1M count=19 status=none && md5sum large";

@@ -16,8 +16,8 @@ fn status(cluster: &Cluster) -> String {
     cluster.bramble("protection ls --format {{.Name}}:{{.FailsOver}}:{{.Loss}}")
 }
 
-/// Returns the primary once an owner would trust the copies. Their verification continues for
-/// minutes under emulation, so the next fault interrupts it.
+/// Returns the primary once the stack is reported as protected. Verification of the copies
+/// continues for minutes under emulation, so the next fault interrupts it.
 fn wait_until_protected(cluster: &Cluster) -> u8 {
     cluster.wait_for_write();
     cluster.wait_for_voters();
