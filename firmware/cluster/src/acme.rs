@@ -1,6 +1,6 @@
 //! Certificates of ingress routes, and everything that a new leader needs to continue an order.
 //!
-//! Times here are wall-clock times, because the CA and browsers judge certificates by those.
+//! Times here are wall-clock times, because the CA and browsers validate certificates against them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -107,7 +107,7 @@ pub struct AcmeEntry {
     pub challenge: Option<AcmeChallenge>,
     /// Why the last attempt failed.
     pub failure: Option<AcmeFailure>,
-    /// Whether the administrator asked for a renewal.
+    /// Whether the administrator requested a renewal.
     pub is_requested: bool,
     /// When the configured CA issued the last few certificates, oldest first.
     pub issued: Vec<Timestamp>,

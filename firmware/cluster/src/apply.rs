@@ -1,4 +1,4 @@
-//! Applying entries: the only thing that changes a [`ClusterState`].
+//! Applies log entries, which is the only way to change a [`ClusterState`].
 
 mod accesses;
 mod acme;
@@ -43,9 +43,9 @@ struct Stamp {
 }
 
 impl ClusterState {
-    /// Applies an entry: every command in order, each with an outcome of its own.
+    /// Applies an entry's commands in order, each with its own outcome.
     ///
-    /// The entry counts even if all of it is rejected: the version is the number of entries.
+    /// The version counts entries, so it advances even if every command is rejected.
     pub fn apply(&mut self, entry: &Entry) -> Vec<Outcome> {
         self.version = Version(self.version.0.saturating_add(1));
         let stamp = Stamp { at: entry.at, version: self.version };
@@ -59,7 +59,7 @@ impl ClusterState {
         outcomes.collect()
     }
 
-    #[expect(clippy::too_many_lines, reason = "one place that names every command")]
+    #[expect(clippy::too_many_lines, reason = "dispatches every command")]
     fn apply_command(&mut self, command: &Command, stamp: Stamp) -> Outcome {
         self.check_unlocked(command)?;
         match command {

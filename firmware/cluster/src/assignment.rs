@@ -51,17 +51,17 @@ pub struct AssignmentChange {
     pub to: Generation,
     /// The deduplicated specs of new tasks.
     pub specs: Vec<Arc<TaskSpec>>,
-    /// Tasks that are new or different, each with an empty specification.
+    /// Added and changed tasks, each with an empty spec.
     pub tasks: Vec<ChangedTask>,
-    /// Tasks that are gone.
+    /// Removed tasks.
     pub gone: BTreeSet<TaskId>,
-    /// Secrets and configs that are new, or gone.
+    /// Changes to secrets and configs.
     pub documents: Delta<DocumentRevision, AssignedDocument>,
-    /// Pinned slots that are new, different or gone.
+    /// Changes to pinned slots.
     pub pinned: Delta<(ServiceId, Slot), PinnedSlot>,
 }
 
-/// A task that is new or different.
+/// An added or changed task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangedTask {
     /// The task, with an empty specification.
@@ -142,11 +142,11 @@ impl Assignment {
 pub struct Generation {
     /// The leader's Raft term.
     pub term: u64,
-    /// The number of the entry that the assignment was made from.
+    /// The state version from which the assignment was built.
     pub version: Version,
 }
 
-/// A task, as its node needs to know it.
+/// A task, as sent to its node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedTask {
     /// The task's ID.
@@ -194,7 +194,7 @@ pub struct AssignedTask {
 /// The only clients of a task whose update is on trial.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gate {
-    /// The addresses of its stack's wanted tasks.
+    /// The addresses of its stack's tasks that should be running.
     pub peers: BTreeSet<IpAddr>,
 }
 
@@ -233,7 +233,7 @@ pub struct HomePlace {
 pub struct Peer {
     /// The node's ID.
     pub id: NodeId,
-    /// Where it listens, most useful first.
+    /// Its listen addresses, in order of preference.
     pub addresses: Vec<SocketAddr>,
 }
 

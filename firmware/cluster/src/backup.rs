@@ -48,7 +48,7 @@ pub struct BackupRule {
     pub keep: usize,
 }
 
-/// Where backups go.
+/// The destination of backups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupTarget {
     /// A directory of the node that has the volume.

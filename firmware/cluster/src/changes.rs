@@ -4,10 +4,10 @@ use imbl::ordmap::DiffItem;
 
 use crate::{ClusterState, Document, Node, Objects, Service, Task};
 
-/// What happened to an object.
+/// A change to one object.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Change<'state, T> {
-    /// It is new.
+    /// It was created.
     Created(&'state T),
     /// It was modified.
     Updated {
@@ -21,7 +21,7 @@ pub enum Change<'state, T> {
 }
 
 impl<'state, T> Change<'state, T> {
-    /// The object as it is, or as it last was.
+    /// The current value, or the last one if the object was removed.
     pub fn object(&self) -> &'state T {
         match self {
             Self::Created(object) | Self::Updated { after: object, .. } | Self::Removed(object) => {
@@ -55,7 +55,7 @@ impl<'state, T> Change<'state, T> {
     }
 }
 
-/// What happened to all objects, by id; the removed ones last.
+/// The changes to all objects, sorted by ID, with removals last.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Changes<'state> {
     /// Node changes.
@@ -141,7 +141,7 @@ mod tests {
         assert!(apply(&mut after, 1_000, commands).iter().all(Result::is_ok));
         let Changes { nodes, services, tasks, .. } = Changes::between(&before, &after);
         let states: Vec<_> = nodes.iter().map(|it| it.became(|node| node.status.state)).collect();
-        assert_eq!(states, [Some(NodeState::Down)], "the other node is as it was");
+        assert_eq!(states, [Some(NodeState::Down)], "the other node is unchanged");
         assert_eq!(nodes[0].became(|node| node.role), None);
         assert!(matches!(services[..], [Change::Created(new), Change::Removed(old)]
             if (new.id, old.id) == (service_id(8), service_id(7))));

@@ -8,7 +8,7 @@ use crate::{
     ClusterId, Digest, Labels, NodeId, Subnet, Timestamp, Version, limits, settings::Settings,
 };
 
-/// The one object of its kind in a [`crate::ClusterState`].
+/// The singleton cluster object of a [`crate::ClusterState`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
     /// The cluster's ID.
@@ -55,7 +55,7 @@ pub struct ClusterSpec {
     /// Whether service and OS updates are on hold. Running tasks continue, and a replacement task
     /// uses its service's current spec.
     pub holds_updates: bool,
-    /// `--dispatcher-heartbeat`, if it was set: a node is down after three silent periods.
+    /// `--dispatcher-heartbeat`, if it was set: a node is down after three missed heartbeats.
     pub heartbeat_period: Option<Duration>,
     /// The settings for all nodes. See [`crate::Feature::Settings`].
     pub settings: Settings,

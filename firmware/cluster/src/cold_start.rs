@@ -1,4 +1,4 @@
-//! What a node stores so that it can start its pinned tasks when it boots without a quorum.
+//! The record from which a node starts its pinned tasks when it boots without a quorum.
 
 use std::collections::BTreeMap;
 

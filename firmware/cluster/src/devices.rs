@@ -4,8 +4,8 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-/// The label of a service that names the devices its containers use, with spaces between them. A label,
-/// because clients of the Docker API pass labels on and drop unknown fields.
+/// The service label with a space-separated list of the devices that its containers use. It is a
+/// label because Docker API clients pass labels through but drop unknown fields.
 pub const DEVICES_LABEL: &str = "bramble.devices";
 
 /// The default device permissions: read, write and `mknod`.
@@ -73,7 +73,7 @@ pub struct DeviceUse {
     pub access: String,
 }
 
-/// Which device a container uses.
+/// Selects a host device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeviceSource {
     /// A host path, which may be a directory of devices.
@@ -94,14 +94,14 @@ impl BoardDevice {
     /// Whether every node has a device at this path.
     pub fn is_everywhere(path: &str) -> bool {
         let name = path.strip_prefix("/dev/").unwrap_or_default();
-        // `tty1` is a console of every node, `ttyUSB0` is not.
+        // `tty1` is a console that every node has, unlike `ttyUSB0`.
         let is_number = |rest: &str| rest.bytes().all(|byte| byte.is_ascii_digit());
         EVERYWHERE.iter().any(|known| name.strip_prefix(known).is_some_and(is_number))
     }
 }
 
 impl UsbDevice {
-    /// Whether a device is what this describes.
+    /// Whether a device matches this selector.
     fn is_met_by(&self, device: &Self) -> bool {
         (self.vendor, self.product) == (device.vendor, device.product)
             && (self.serial.is_empty() || self.serial == device.serial)
@@ -109,7 +109,7 @@ impl UsbDevice {
 }
 
 impl DeviceSource {
-    /// Its path on a node that has these devices; `None` if it is not there.
+    /// The path of the matching device among a node's devices, if any.
     pub fn find<'a>(&'a self, devices: &'a [BoardDevice]) -> Option<&'a str> {
         match self {
             Self::Path(path) => {
@@ -182,7 +182,8 @@ impl FromStr for DeviceSource {
 impl FromStr for DeviceUse {
     type Err = ParseDeviceError;
 
-    /// Reads `SOURCE[:TARGET][:ACCESS]`. Names of devices may hold colons, targets begin with a slash.
+    /// Parses `SOURCE[:TARGET][:ACCESS]`. A source may contain colons, so the target is recognized
+    /// by its leading slash.
     fn from_str(text: &str) -> Result<Self, ParseDeviceError> {
         let error = || ParseDeviceError(text.to_owned());
         let is_access =
@@ -263,7 +264,7 @@ mod tests {
         assert_eq!(find("usb:10c4:ea61"), None);
         let name = "/dev/serial/by-id/usb-Silicon:Labs_7-if00-port0";
         assert_eq!(find(name).as_deref(), Some("/dev/bus/usb/001/004"), "the first of that name");
-        assert_eq!(find("/dev/bus/usb").as_deref(), Some("/dev/bus/usb"), "a folder of devices");
+        assert_eq!(find("/dev/bus/usb").as_deref(), Some("/dev/bus/usb"), "a device directory");
         assert_eq!(find("/dev/ttyUSB"), None);
     }
 

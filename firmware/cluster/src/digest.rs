@@ -1,4 +1,4 @@
-//! SHA-256 digests, the names of everything content-addressed.
+//! SHA-256 digests, which identify content-addressed data.
 
 use std::{fmt, str::FromStr};
 
@@ -17,7 +17,7 @@ pub struct ParseDigestError {
 }
 
 impl Digest {
-    /// The digest whose 32 bytes the caller computed.
+    /// Wraps a digest that the caller has computed.
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
@@ -27,7 +27,7 @@ impl Digest {
         &self.0
     }
 
-    /// The 64 hexadecimal digits, without the `sha256:` before them.
+    /// The 64 hexadecimal digits, without the `sha256:` prefix.
     pub fn hex(&self) -> String {
         self.0.iter().map(|byte| format!("{byte:02x}")).collect()
     }
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_digest_reads_back_as_itself() {
+    fn digests_round_trip() {
         let digest = Digest::from_bytes([0xa5; 32]);
         assert_eq!(digest.to_string().parse(), Ok(digest));
     }

@@ -1,4 +1,4 @@
-//! Disks and network shares, each of which stands behind a path.
+//! Disks and network shares, each of which backs a path.
 //!
 //! A bind mount at or below that path gets the disk. Nodes mount their disks by themselves and list
 //! them in [`DISKS_LABEL`]. A task is placed only where all of its disks are mounted.

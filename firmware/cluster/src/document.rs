@@ -1,4 +1,4 @@
-//! Documents: the secrets and configs that containers get as files.
+//! Secrets and configs, which containers receive as files.
 
 use std::{fmt, sync::Arc};
 
@@ -9,7 +9,7 @@ use crate::{DocumentId, Kind, Labels, Named, Timestamp, Version, limits};
 /// A secret or config: named content that containers receive as a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Document {
-    /// The document's ID.
+    /// The ID of the secret or config.
     pub id: DocumentId,
     /// The entry that last changed it.
     pub version: Version,
@@ -25,18 +25,18 @@ pub struct Document {
     pub previous: Option<(Version, Content)>,
 }
 
-/// The spec of a document.
+/// The spec of a secret or config.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DocumentSpec {
     /// Whether it is a secret or a config.
     pub kind: DocumentKind,
     /// Its name, unique among those of its kind.
     pub name: String,
-    /// Labels on it.
+    /// Its labels.
     pub labels: Labels,
     /// The content.
     pub content: Content,
-    /// Whether templates in it are filled in (`{{.Node.Hostname}}`).
+    /// Whether templates such as `{{.Node.Hostname}}` are expanded in the content.
     pub has_templates: bool,
 }
 
@@ -61,7 +61,7 @@ pub struct Content(Arc<[u8]>);
 pub struct DocumentFile {
     /// Whether it is a secret or a config.
     pub kind: DocumentKind,
-    /// The document's ID.
+    /// The ID of the secret or config.
     pub id: DocumentId,
     /// Its name when the service was last changed.
     pub name: String,
@@ -91,7 +91,7 @@ pub struct DocumentRevision {
 pub struct AssignedDocument {
     /// The content.
     pub content: Content,
-    /// Whether templates in it are filled in.
+    /// Whether templates are expanded in the content.
     pub has_templates: bool,
 }
 
@@ -130,7 +130,7 @@ impl Document {
         }
     }
 
-    /// Bytes of all contents.
+    /// The total size of the current and previous content, in bytes.
     pub(crate) fn size(&self) -> usize {
         let previous = self.previous.as_ref().map_or(0, |(_, content)| content.len());
         self.spec.content.len() + previous
@@ -138,7 +138,7 @@ impl Document {
 }
 
 impl DocumentFile {
-    /// Where the file is in a container.
+    /// The file's path in the container.
     pub fn path(&self) -> String {
         match self.target.starts_with('/') {
             true => self.target.clone(),

@@ -104,7 +104,7 @@ impl ClusterState {
         let Volume { mut copy, version, node, hostname, users, mut last_epoch, .. } =
             volume.clone();
         if volume.replication.is_some() {
-            // What a surviving disk has under this id may be stale, or an empty mount point.
+            // A surviving disk's copy with this ID may be stale, or an empty mount point.
             last_epoch = last_epoch.saturating_add(1);
             copy.epoch = last_epoch;
         }
@@ -128,7 +128,7 @@ impl ClusterState {
         })
     }
 
-    /// Of several nodes with one hostname, the member that joined last counts.
+    /// The node labels by hostname. If members share a hostname, the last to join wins.
     fn labels_by_hostname(&self) -> BTreeMap<String, Labels> {
         let mut all = self.restore.as_ref().map(|it| it.node_labels.clone()).unwrap_or_default();
         let mut members: Vec<_> = self.nodes.values().filter(|node| !node.has_left).collect();

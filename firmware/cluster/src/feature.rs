@@ -47,7 +47,7 @@ pub enum Feature {
     Protection,
     /// Adopted disks and network shares.
     Disks,
-    /// Tasks that outlive a failing first health check, and answer to their container name.
+    /// Tasks that outlive a failing first health check, and resolve by their container name.
     ComposeTasks,
     /// Updates with a checkpoint, and services that are closed to clients.
     Updates,
@@ -220,7 +220,7 @@ impl ClusterState {
         self.members_lacking(&used).find(|node| !feature.exempts(node))
     }
 
-    /// The members whose release does not understand `used`, or that have announced no vocabulary.
+    /// The members whose release does not support `used`, or that have announced no vocabulary.
     pub fn members_lacking<'a>(&'a self, used: &Used) -> impl Iterator<Item = &'a Node> {
         let members = self.nodes.values().map(Arc::as_ref).filter(|node| !node.has_left);
         members.filter(|node| node.description.understands.lacks(used).is_some())

@@ -59,7 +59,7 @@ impl serde::de::Error for FormatError {
     }
 }
 
-/// The bytes of a value.
+/// Encodes a value.
 ///
 /// # Panics
 /// If the type is not plain data: lists of unknown length have no encoding.

@@ -1,4 +1,4 @@
-//! Guests: standalone containers attached to overlay networks.
+//! Standalone containers attached to overlay networks.
 
 use std::net::IpAddr;
 
@@ -10,13 +10,13 @@ use crate::{Address, ContainerId, NetworkId, NodeId, Version};
 /// node controls its life cycle.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Guest {
-    /// This run. The next one has other addresses.
+    /// The ID of this run. The next run gets new addresses.
     pub id: ContainerId,
     /// The entry that last changed it.
     pub version: Version,
     /// Its node.
     pub node: NodeId,
-    /// The container's own id, as Docker writes it.
+    /// The Docker container ID.
     pub container: String,
     /// The requested network attachments.
     pub places: Vec<GuestPlace>,
@@ -26,7 +26,7 @@ pub struct Guest {
     pub error: String,
 }
 
-/// A guest's requested network attachment.
+/// A standalone container's requested network attachment.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GuestPlace {
     /// The network's ID.

@@ -1,13 +1,13 @@
-//! Ids: 128 random bits, written as 25 base-36 digits, as Swarm writes them.
+//! IDs: 128 random bits, formatted as 25 base-36 digits as in Swarm.
 
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-/// How many digits an id has: the fewest base-36 digits that hold 128 bits.
+/// The length of an ID: the fewest base-36 digits that hold 128 bits.
 const DIGITS: usize = 25;
 
-/// The text is not an id.
+/// The text is not a valid ID.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid ID `{text}`: expected 25 characters of 0-9 and a-z")]
 pub struct ParseIdError {
@@ -21,7 +21,7 @@ macro_rules! id {
         #[derive(
             Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
         )]
-        // Aligned as a `u128`, an optional id would take 32 bytes, not 20.
+        // With `u128` alignment, an optional ID would take 32 bytes instead of 20.
         #[repr(C, packed(4))]
         pub struct $name(u128);
 
@@ -124,10 +124,11 @@ impl From<TaskId> for ContainerId {
 }
 
 impl TaskId {
-    /// The id of the task that fills `slot` of `service`, planned against `version` of the state.
+    /// The ID of the task that fills `slot` of `service`, planned against state `version`.
     ///
-    /// Derived rather than drawn, so that planning is a function: two leaders that plan the same
-    /// task against the same state name it alike, and the second creation is refused.
+    /// It is derived rather than random, so that planning is deterministic: two leaders that plan
+    /// the same task against the same state choose the same ID, and the second creation is
+    /// rejected.
     pub fn derive(service: ServiceId, slot: u128, version: u64) -> Self {
         let low = mix(service.0 ^ slot.rotate_left(32));
         Self(mix(low ^ (u128::from(version) << 64) ^ u128::from(version)))
@@ -173,7 +174,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_id_reads_back_as_itself(bits in any::<u128>()) {
+        fn ids_round_trip(bits in any::<u128>()) {
             let id = NodeId::from_random(bits);
             prop_assert_eq!(id.to_string().len(), DIGITS);
             prop_assert_eq!(id.to_string().parse::<NodeId>(), Ok(id));

@@ -1,4 +1,4 @@
-//! Images: named by people, identified by the digest of their manifest.
+//! Images, which are identified by their manifest digest and can have several names.
 
 use std::collections::BTreeSet;
 
@@ -15,17 +15,17 @@ pub struct Image {
     pub names: BTreeSet<String>,
     /// The sum of its blobs' sizes, in bytes.
     pub size: u64,
-    /// The nodes that have all of its blobs and hand them to others.
+    /// The nodes that have all its blobs and serve them to peers.
     pub holders: BTreeSet<NodeId>,
     /// When a user last loaded or tagged it; zero if it was only fetched from a peer. A name
     /// resolves to the image that was tagged last.
     pub named_at: Timestamp,
 }
 
-/// An image as a specification names it.
+/// An image reference in a spec.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageReference {
-    /// The name as the person wrote it (`whoami`, `nginx:1.27`).
+    /// The name as the user wrote it (`whoami`, `nginx:1.27`).
     pub name: String,
     /// The digest that the name resolved to. Nodes run exactly this image.
     pub digest: Option<Digest>,

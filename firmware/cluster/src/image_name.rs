@@ -10,12 +10,12 @@ const DEFAULT_REGISTRY: &str = "docker.io";
 const DEFAULT_FOLDER: &str = "library/";
 /// The default tag.
 const DEFAULT_TAG: &str = "latest";
-/// Bytes in a repository (registry and path), as the distribution specification has it.
+/// The maximum length of a repository (registry and path), per the distribution specification.
 const REPOSITORY_BYTES: usize = 255;
-/// Bytes in a tag, as the distribution specification has it.
+/// The maximum length of a tag, per the distribution specification.
 const TAG_BYTES: usize = 128;
 
-/// The name of an image, made complete: `whoami` is `docker.io/library/whoami:latest`.
+/// A fully qualified image name: `whoami` becomes `docker.io/library/whoami:latest`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ImageName {
     repository: String,
@@ -23,13 +23,13 @@ pub struct ImageName {
     digest: Option<Digest>,
 }
 
-/// The text does not name an image.
+/// The text is not a valid image reference.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid image reference `{text}`: {reason}")]
 pub struct ParseImageNameError {
     /// The input.
     pub text: String,
-    /// What is wrong with it.
+    /// The reason.
     pub reason: &'static str,
 }
 
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn short_names_are_made_complete_and_short_again() {
+    fn names_convert_between_familiar_and_full_form() {
         for (text, full, familiar) in [
             ("whoami", "docker.io/library/whoami:latest", "whoami:latest"),
             ("nginx:1.27", "docker.io/library/nginx:1.27", "nginx:1.27"),
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_digest_stands_in_for_the_tag() {
+    fn a_digest_replaces_the_tag() {
         let digest = Digest::from_bytes([7; 32]);
         let name: ImageName = format!("whoami@{digest}").parse().unwrap();
         assert_eq!((name.tag(), name.digest()), (None, Some(digest)));

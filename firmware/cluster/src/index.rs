@@ -12,13 +12,13 @@ use crate::{Address, NodeId, Resources, ServiceId, Slot, Task, TaskId};
 /// Replica slots per bucket.
 const SLOTS: u32 = 64;
 
-/// A clone shares all of it.
+/// The indexes. Clones share their storage.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Index {
     by_slot: Buckets<(ServiceId, Slot), (u32, TaskId)>,
     by_node: Buckets<NodeId, TaskId>,
     reserved: OrdMap<NodeId, Resources>,
-    /// Of services, guests, and tasks that have not ended.
+    /// The addresses of services, standalone containers and non-terminal tasks.
     addresses: Buckets<Address, u8>,
 }
 
@@ -29,7 +29,7 @@ impl Index {
         self.by_slot.range((service, Slot::Replica(0))..=(service, last)).map(|(_, task)| *task)
     }
 
-    /// The tasks of a slot, by id.
+    /// The tasks of a slot, by ID.
     pub(crate) fn in_slot(&self, service: ServiceId, slot: Slot) -> impl Iterator<Item = TaskId> {
         let (first, number) = split_slot(slot);
         let bucket = self.by_slot.get(&(service, first));
@@ -37,7 +37,7 @@ impl Index {
         from.iter().take_while(move |(other, _)| *other == number).map(|(_, task)| *task)
     }
 
-    /// The tasks on a node, by id.
+    /// The tasks on a node, by ID.
     pub(crate) fn on_node(&self, node: NodeId) -> impl Iterator<Item = TaskId> {
         self.by_node.get(&node).iter().copied()
     }
@@ -95,7 +95,7 @@ impl Index {
     }
 }
 
-/// The first slot of a slot's bucket, and its number there.
+/// Splits a slot into its bucket's first slot and its offset in the bucket.
 fn split_slot(slot: Slot) -> (Slot, u32) {
     match slot {
         Slot::Replica(number) => (Slot::Replica(number - number % SLOTS), number),
@@ -103,7 +103,7 @@ fn split_slot(slot: Slot) -> (Slot, u32) {
     }
 }
 
-/// The first address of an address's bucket, and its last byte.
+/// Splits an address into its bucket's first address and its last byte.
 fn split_address(address: &Address) -> (Address, u8) {
     let (ip, last_byte) = match address.ip {
         IpAddr::V4(ip) => (IpAddr::V4((ip.to_bits() & !0xff).into()), ip.octets()[3]),

@@ -31,7 +31,7 @@ pub const PROXY_IMAGE: &str = "caddy:2.11.2";
 /// The defaults of earlier releases, which the leader replaces with [`PROXY_IMAGE`].
 pub const FORMER_PROXY_IMAGES: [&str; 1] = ["caddy:2"];
 
-/// A host name and the service that answers it.
+/// A host name and the service that serves it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Route {
     /// A valid DNS name in lower case, without a trailing dot.
@@ -179,8 +179,8 @@ impl ClusterState {
         wanted.filter(|task| self.runs(task)).filter_map(|task| task.node).collect()
     }
 
-    /// Whether the proxy's service or configuration may differ between two states. It takes the time
-    /// of their differences, and ignores tasks.
+    /// Whether the proxy's service or configuration may differ between two states. It takes time
+    /// proportional to the diff, and ignores tasks.
     pub fn may_alter_proxy(&self, other: &Self) -> bool {
         self.services() != other.services()
             || self.nodes != other.nodes

@@ -1,4 +1,4 @@
-//! The limits of everything that input can grow. A command over a limit is rejected and says so.
+//! Limits on everything that input can grow. A command that exceeds one is rejected with an error.
 
 /// Nodes in a cluster.
 pub const NODES: usize = 2_000;
@@ -32,7 +32,7 @@ pub const SECRET_BYTES: usize = 500 * 1_024;
 /// Bytes in a config (Docker's limit).
 pub const CONFIG_BYTES: usize = 1_000 * 1_024;
 /// Bytes in all secrets and configs: every manager keeps them in memory and in each snapshot, and a
-/// node may be told all at once.
+/// node may be sent all of them at once.
 pub const DOCUMENTS_BYTES: usize = 10 * 1_024 * 1_024;
 /// Revisions that a stack keeps.
 pub const STACK_REVISIONS: usize = 10;
@@ -46,7 +46,7 @@ pub const LOGIN_BYTES: usize = 32 * 1_024;
 pub const REGISTRY_LOGINS: usize = 64;
 /// Notification channels.
 pub const CHANNELS: usize = 16;
-/// The size of one, with its template and certificates.
+/// Bytes in one channel, including its template and certificates.
 pub const CHANNEL_BYTES: usize = 16_384;
 /// Undelivered notifications. A further one displaces the oldest.
 pub const QUEUED_NOTIFICATIONS: usize = 50;
@@ -56,13 +56,13 @@ pub const ANNOUNCED_PROBLEMS: usize = 128;
 pub const ACCESSES: usize = 256;
 /// Standalone containers on overlay networks.
 pub const GUESTS: usize = 5_000;
-/// Networks that one of them is on.
+/// Overlay networks of one standalone container.
 pub const GUEST_PLACES: usize = 64;
-/// Names that it has on one of them.
+/// DNS names of a standalone container on one network.
 pub const GUEST_NAMES: usize = 64;
 /// Previous CAs that nodes may still rely on.
 pub const FORMER_AUTHORITIES: usize = 4;
-/// Bytes in a certificate, or a private key, of an authority.
+/// Bytes in a CA's certificate or private key.
 pub const AUTHORITY_BYTES: usize = 8 * 1_024;
 /// Networks in a cluster.
 pub const NETWORKS: usize = 1_000;
@@ -98,7 +98,7 @@ pub const LIST: usize = 1_024;
 pub const TEXT_BYTES: usize = 32_768;
 /// Bytes in a serialised service specification.
 pub const SPEC_BYTES: usize = 512 * 1_024;
-/// Bytes in a message or error of a task; longer ones are cut.
+/// Bytes in a message or error of a task; longer ones are truncated.
 pub const MESSAGE_BYTES: usize = 512;
 /// Progress messages that an OS rollout keeps.
 pub const OS_ROLLOUT_MESSAGES: usize = 16;
@@ -110,11 +110,11 @@ pub const OPERATION_HISTORY: usize = 20;
 pub const OPERATION_MESSAGES: usize = 100;
 /// Reports in one command.
 pub const REPORTS: usize = 10_000;
-/// The least memory that a container may be limited to (Docker's limit).
+/// The minimum memory limit of a container, as in Docker.
 pub const MEMORY_BYTES_MIN: u64 = 4 * 1_024 * 1_024;
-/// The least CPU time that a container may be limited to, in billionths of a core.
+/// The minimum CPU limit of a container, in billionths of a core.
 pub const NANO_CPUS_MIN: u64 = 1_000_000;
-/// The longest time in a specification, in seconds: a year.
+/// The maximum duration in a spec, in seconds: one year.
 pub const SECONDS: u64 = 366 * 24 * 3_600;
 /// Commands in one entry.
 pub const COMMANDS: usize = 10_000;

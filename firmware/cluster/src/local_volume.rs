@@ -16,7 +16,7 @@ use crate::{
 /// It is not part of the task spec, so changing it restarts nothing.
 pub const VOLUME_LABEL: &str = "bramble.volume";
 
-/// Where the local volumes of a replica are.
+/// The location of a replica's local volumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumePlace {
     /// The node on which its container last ran.
@@ -64,7 +64,7 @@ impl ServiceSpec {
 }
 
 impl Service {
-    /// Where the local volumes of a slot are, if it has any and ever ran.
+    /// The node with a slot's local volumes, if the slot has any and has ever run.
     pub fn volume_node(&self, slot: Slot) -> Option<NodeId> {
         self.spec.task.local_volume()?;
         match slot {
@@ -75,7 +75,7 @@ impl Service {
 }
 
 impl ClusterState {
-    /// Remembers where the local volumes of a task's slot are, once its container has run.
+    /// Records the location of a slot's local volumes once its task's container has run.
     pub(crate) fn remember_volumes(&mut self, id: TaskId) {
         let Some(task) = self.task(id).filter(|_| !self.volumes.is_tracked()) else { return };
         let has_run = task.started_at.is_some() || task.status.exit_code.is_some();
@@ -109,7 +109,7 @@ mod tests {
             spec.container.mounts.push(mount);
             spec.local_volume().is_some()
         };
-        assert!(!is_local("nfs") && !is_local("cifs"), "every board sees the same");
-        assert!(is_local("ext4"), "a disk is plugged in somewhere");
+        assert!(!is_local("nfs") && !is_local("cifs"), "a share is not local");
+        assert!(is_local("ext4"), "a disk belongs to one node");
     }
 }

@@ -26,7 +26,7 @@ pub struct MappedIngress {
     pub local_names: BTreeSet<String>,
     /// Subnets that the administrator added to the [`crate::Lan`].
     pub trusted: Vec<Subnet>,
-    /// The local CA's revision. When it changes, nodes ask for the dashboard's certificate.
+    /// The local CA's revision. When it changes, nodes request the dashboard's certificate.
     pub local_ca: Option<u64>,
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// A metric family.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Metric {
-    /// `node_load1`
+    /// The name, such as `node_load1`.
     pub name: String,
     /// The help text.
     pub help: String,
@@ -31,9 +31,9 @@ pub enum MetricKind {
 /// A value with its labels.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
-    /// Names and values.
+    /// The label names and values.
     pub labels: Vec<(String, String)>,
-    /// The number.
+    /// The sample value.
     pub value: f64,
 }
 
@@ -72,7 +72,7 @@ impl Metric {
 }
 
 /// Converts an integer to a sample value.
-#[expect(clippy::cast_precision_loss, reason = "whoever reads metrics has no other numbers")]
+#[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
 pub const fn whole(number: u64) -> f64 {
     number as f64
 }

@@ -32,7 +32,7 @@ pub struct Network {
 pub struct NetworkSpec {
     /// Its name, unique in the cluster.
     pub name: String,
-    /// Labels on it.
+    /// Its labels.
     pub labels: Labels,
     /// Whether it has no egress.
     pub is_internal: bool,
@@ -67,7 +67,7 @@ pub enum NetworkDriver {
 pub struct SubnetSpec {
     /// The subnet.
     pub subnet: Subnet,
-    /// The part of it that containers get addresses from; `None` is all of it.
+    /// The range from which container addresses are allocated; `None` means the whole subnet.
     pub range: Option<Subnet>,
     /// The gateway address, which is never allocated.
     pub gateway: Option<IpAddr>,
@@ -85,7 +85,8 @@ pub struct Address {
     pub ip: IpAddr,
 }
 
-/// The order of its fields. `IpAddr` compares byte by byte, and placing a task compares dozens.
+/// Orders by field. It is not derived because `IpAddr` compares byte by byte, and placing a task
+/// takes dozens of comparisons.
 impl Ord for Address {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {

@@ -27,13 +27,13 @@ pub struct NetworkMap {
     pub boards: BTreeMap<NodeId, MappedBoard>,
     /// The service names.
     pub services: BTreeMap<ServiceId, String>,
-    /// The tasks that run.
+    /// The running tasks.
     pub tasks: BTreeMap<TaskId, MappedTask>,
     /// The client credentials.
     pub accesses: Accesses,
     /// The networks.
     pub networks: BTreeMap<NetworkId, MappedNetwork>,
-    /// How services are reached.
+    /// The service endpoints.
     pub endpoints: BTreeMap<ServiceId, MappedEndpoint>,
     /// The floating IP on the LAN, held by one live node at a time; none by default.
     pub shared_address: Option<IpAddr>,
@@ -60,16 +60,16 @@ pub struct NetworkMap {
     pub settings: crate::settings::Settings,
 }
 
-/// Where a node is.
+/// A node's names and addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedBoard {
     /// Its host name.
     pub hostname: String,
-    /// Where other nodes reach it, most useful first.
+    /// Its peer addresses, in order of preference.
     pub addresses: Vec<SocketAddr>,
     /// Whether it is ready.
     pub is_ready: bool,
-    /// Its number among the nodes, from 1; 0 if it has none yet.
+    /// Its 1-based node number; 0 if it has none yet.
     pub number: u16,
     /// Its address on the ingress network.
     pub ip: Option<IpAddr>,
@@ -91,7 +91,7 @@ impl MappedBoard {
 pub struct MappedNetwork {
     /// Its name.
     pub name: String,
-    /// Its addresses.
+    /// Its subnets.
     pub subnets: Vec<Subnet>,
     /// Whether it is the ingress network, which carries published ports.
     pub is_ingress: bool,
@@ -101,7 +101,7 @@ pub struct MappedNetwork {
     pub driver: NetworkDriver,
 }
 
-/// How a service is reached.
+/// A service's virtual IPs, ports and DNS names.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedEndpoint {
     /// Its virtual IPs.
@@ -117,7 +117,7 @@ pub struct MappedEndpoint {
     pub compose_name: String,
 }
 
-/// Where a task runs.
+/// A running task's node and addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedTask {
     /// The service's ID.
@@ -128,7 +128,8 @@ pub struct MappedTask {
     pub node: NodeId,
     /// Its addresses.
     pub addresses: Vec<Address>,
-    /// Whether new connections may reach it. One that is about to stop keeps those that it has.
+    /// Whether it receives new connections. A task that is about to stop keeps only its existing
+    /// ones.
     pub is_serving: bool,
     /// The host name that its service sets, with templates expanded; empty if none.
     pub hostname: String,
@@ -137,7 +138,7 @@ pub struct MappedTask {
 /// The CA that nodes should trust and have certificates from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedAuthority {
-    /// The SHA-256 of the authority's certificate.
+    /// The SHA-256 of the CA's certificate.
     pub digest: Digest,
     /// The number of previous CAs that are still trusted.
     pub former: u32,

@@ -84,7 +84,7 @@ impl Node {
         !self.description.engine_labels.contains_key(DISKLESS_LABEL)
     }
 
-    /// Whether its data disk has no room for another container.
+    /// Whether its data disk has no space for another container.
     pub fn is_full(&self) -> bool {
         self.description.engine_labels.contains_key(FULL_LABEL)
     }
@@ -98,7 +98,7 @@ impl Node {
     }
 }
 
-/// The label of a node that was drained for an update of its system, and is to be activated after it.
+/// The label of a node that was drained for an OS update and must be reactivated afterwards.
 pub const DRAINED_LABEL: &str = "bramble.os-update";
 
 /// The node label with a node's former host names, separated by commas. As a label, it is in
@@ -122,21 +122,21 @@ pub const FULL_LABEL: &str = "board.full";
 pub struct NodeSpec {
     /// Labels for placement, `node.labels.*` in a constraint.
     pub labels: Labels,
-    /// Whether it takes tasks.
+    /// Whether it accepts tasks.
     pub availability: Availability,
-    /// The role that a person pinned; `None` leaves the choice to the planner.
+    /// The role that the administrator pinned; `None` leaves the choice to the planner.
     pub role: Option<Role>,
     /// A display name in addition to the host name. It is not used for lookups.
     pub name: String,
 }
 
-/// Whether a node takes tasks.
+/// Whether a node accepts tasks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Availability {
-    /// Takes tasks.
+    /// Accepts tasks.
     #[default]
     Active,
-    /// Keeps its tasks and takes no more.
+    /// Keeps its tasks but accepts no new ones.
     Pause,
     /// Its tasks are moved to other nodes.
     Drain,
@@ -165,7 +165,8 @@ pub struct NodeDescription {
     pub engine_version: String,
     /// Labels from its configuration file, `engine.labels.*` in a constraint.
     pub engine_labels: Labels,
-    /// Where other nodes reach it (port 7420), most useful first. Discovered, never identity.
+    /// Its peer addresses (port 7420), in order of preference. They are never used for
+    /// authentication.
     pub addresses: Vec<SocketAddr>,
     /// Its firmware's schema capabilities.
     pub understands: Vocabulary,
@@ -173,7 +174,7 @@ pub struct NodeDescription {
     pub networks: Vec<Subnet>,
     /// Its WireGuard public key; `None` if its kernel lacks WireGuard.
     pub tunnel_key: Option<TunnelKey>,
-    /// The devices that it has and others may not have.
+    /// Its devices, excluding those that every node has.
     pub devices: Vec<BoardDevice>,
     /// The SHA-256 of its issuing CA's certificate; `None` if the CA was never rotated.
     pub authority: Option<Digest>,
@@ -194,7 +195,7 @@ impl NodeDescription {
 /// A node's WireGuard public key (Curve25519).
 pub type TunnelKey = [u8; 32];
 
-/// An operating system and an architecture, by the names of the OCI image specification.
+/// An operating system and an architecture, as named in the OCI image specification.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Platform {
     /// `linux`.
@@ -226,7 +227,7 @@ pub struct NodeStatus {
 /// A node's liveness, as determined by the leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeState {
-    /// It has joined and opened no session yet.
+    /// It has joined but has not opened a session yet.
     #[default]
     Unknown,
     /// It has a session.

@@ -19,7 +19,7 @@ pub struct Notifications {
     pub channels: BTreeMap<String, Channel>,
     /// The errors of the channels that keep failing.
     pub failures: BTreeMap<String, String>,
-    /// What was announced.
+    /// The record of announcements.
     pub ledger: Ledger,
     /// The queued messages, oldest first, each with the channels that have not accepted it yet.
     pub outbox: Vec<(Message, BTreeSet<String>)>,
@@ -61,10 +61,10 @@ pub enum ChannelKind {
     Ping,
 }
 
-/// What the administrator has been told.
+/// The problems and results that have been announced.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
-    /// Counts the changes; 0 until the leader has first looked at the cluster.
+    /// Counts the changes; 0 until the leader has first checked the cluster.
     pub revision: u64,
     /// The open problems, by key.
     pub problems: BTreeMap<String, Announced>,

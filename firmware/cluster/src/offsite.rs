@@ -87,7 +87,7 @@ pub struct OffsiteReport {
     pub answered: Version,
     /// The last attempt and the last success, whose `file` is the backup's ID.
     pub history: BackupHistory,
-    /// What the last successful backup left undone.
+    /// The warnings of the last successful backup.
     pub warnings: Vec<String>,
     /// The volumes in that backup, and when the data of each was read.
     pub volumes: BTreeMap<VolumeId, Timestamp>,

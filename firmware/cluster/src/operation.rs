@@ -36,9 +36,9 @@ pub struct Operation {
     pub stacks: BTreeSet<String>,
     /// The services outside any stack that it locks.
     pub services: BTreeSet<String>,
-    /// What it does.
+    /// Its kind and parameters.
     pub work: Work,
-    /// How far it is.
+    /// Its current phase.
     pub phase: Phase,
     /// Messages for the user, oldest first.
     pub progress: Vec<String>,
@@ -104,7 +104,7 @@ pub enum OperationCommand {
         /// Whether to abandon an undo that cannot finish.
         is_forced: bool,
     },
-    /// Commits an update whose trial has begun, whatever its checks say.
+    /// Commits an update whose trial has begun, regardless of its checks.
     Accept(OperationId),
     /// Deletes the files that the finished updates of a stack have kept.
     DiscardCheckpoints(String),
@@ -137,7 +137,7 @@ pub enum OperationStep {
     Revert(Box<StackDeployment>),
     /// An update has pulled its images and probed the old version.
     Prepared(Baseline),
-    /// An update needs the owner's decision, for this reason.
+    /// An update needs the administrator's decision, for this reason.
     Ask(String),
 }
 

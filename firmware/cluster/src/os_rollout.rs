@@ -76,7 +76,7 @@ pub enum OsRolloutCommand {
         /// The nodes.
         nodes: BTreeSet<NodeId>,
     },
-    /// Asks the rollout to end.
+    /// Requests cancellation of the rollout.
     Cancel,
     /// Records a decision of the planner.
     Step {

@@ -15,12 +15,12 @@ const OWN: &str = "localhost:5000";
 const EVERY_BOARD: [&str; 3] = ["localhost", "127.0.0.1", "bramble.local"];
 
 impl ImageName {
-    /// The image with a path and a tag in the cluster's own registry.
+    /// The name of an image with this path and tag in the built-in registry.
     pub fn own(path: &str, tag: &str) -> Result<Self, ParseImageNameError> {
         format!("{OWN}/{path}:{tag}").parse()
     }
 
-    /// Its path in the cluster's own registry, if it is there.
+    /// Its path in the built-in registry; `None` for any other registry.
     pub fn own_path(&self) -> Option<&str> {
         self.repository().strip_prefix(OWN)?.strip_prefix('/')
     }

@@ -19,7 +19,7 @@ pub struct PasswordHash {
     pub rounds: u32,
     /// Random, so that equal passwords have different hashes.
     pub salt: [u8; 16],
-    /// The result.
+    /// The derived hash.
     pub hash: [u8; 32],
     /// A hash from Raspberry Pi Imager in the format of crypt(3). If set, it applies in place of
     /// the other fields, until the first sign-in replaces it.
@@ -43,8 +43,8 @@ impl ClusterState {
         self.owner_password.as_ref().is_some_and(|password| password.crypt.is_none())
     }
 
-    /// Whether the cluster holds anything of a user's. Images stand for standalone containers,
-    /// which the state does not list.
+    /// Whether the cluster holds any user data. Images stand for standalone containers, which the
+    /// state does not list.
     pub fn has_content(&self) -> bool {
         self.is_used()
             || !self.stacks.is_empty()

@@ -11,7 +11,7 @@ pub struct Prefetch {
     pub planned_at: Version,
     /// Why the node needs the images.
     pub purpose: PrefetchPurpose,
-    /// What the node has reported.
+    /// The state that the node has reported.
     pub state: PrefetchState,
 }
 
@@ -52,7 +52,7 @@ pub struct PrefetchOrder {
     pub image: Option<Digest>,
     /// The nodes that have it, or the one that is pulling it.
     pub holders: Vec<Peer>,
-    /// The credentials for the registry, possibly empty; `None` if only nodes may be asked.
+    /// The credentials for the registry, possibly empty; `None` if the image must come from a peer.
     pub registry_login: Option<Content>,
     /// The service's content images, with their holders.
     pub contents: Vec<(Digest, Vec<Peer>)>,

@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn errors_name_the_invalid_label() {
-        let wrong = read(PROCESSES_LABEL, "service:web").expect_err("no word for it").to_string();
+        let wrong = read(PROCESSES_LABEL, "service:web").expect_err("invalid mode").to_string();
         assert!(wrong.contains("bramble.pid") && wrong.contains("host"), "{wrong}");
         let wrong = read(DEVICES_LABEL, "ttyUSB0").expect_err("no path").to_string();
         assert!(wrong.contains("bramble.devices") && wrong.contains("ttyUSB0"), "{wrong}");

@@ -84,12 +84,12 @@ impl fmt::Display for Kind {
     }
 }
 
-/// Why a command was not applied, in the operator's words. It changed nothing.
+/// The user-facing reason why a command was not applied. A rejected command changes nothing.
 ///
-/// Variants are only ever appended: a manager sends them to the node that proposed.
+/// Variants are only ever appended, because a manager sends them to the proposing node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Rejection {
-    /// There is a cluster already.
+    /// The cluster is already bootstrapped.
     #[error("the cluster is already initialized")]
     AlreadyFounded,
     /// The object does not exist.
@@ -108,7 +108,7 @@ pub enum Rejection {
         /// The ID.
         id: String,
     },
-    /// Another object of the kind has the name.
+    /// Another object of the same kind has this name.
     #[error("the name {name} is already in use by {kind} {id}")]
     NameTaken {
         /// The object kind.
@@ -118,7 +118,7 @@ pub enum Rejection {
         /// The ID of the object with that name.
         id: String,
     },
-    /// Another service is published there.
+    /// Another service publishes the port.
     #[error("port {port} is already in use by service {service}")]
     PortTaken {
         /// The port and its protocol, `8080/tcp`.
@@ -126,16 +126,16 @@ pub enum Rejection {
         /// The name of the service that uses it.
         service: String,
     },
-    /// The change was made for an older version of the object.
+    /// The command expected an older version of the object.
     #[error("update out of sequence: {kind} {id} is at version {current}, not {planned}")]
     Stale {
         /// The object kind.
         kind: Kind,
         /// The ID.
         id: String,
-        /// The version that the change was made for.
+        /// The expected version.
         planned: Version,
-        /// The version that it has.
+        /// The current version.
         current: Version,
     },
     /// A count or size limit would be exceeded.
@@ -151,7 +151,7 @@ pub enum Rejection {
     Invalid {
         /// The field's name in the spec.
         field: String,
-        /// What is wrong.
+        /// The reason.
         reason: String,
     },
     /// Only a node that is down may be removed, unless forced.
@@ -162,7 +162,7 @@ pub enum Rejection {
         /// Its name.
         hostname: String,
     },
-    /// The node was removed, and stays so.
+    /// The node was removed permanently.
     #[error("node {id} was removed from the cluster")]
     NodeRemoved {
         /// The node's ID.
@@ -177,15 +177,15 @@ pub enum Rejection {
     WouldLoseQuorum {
         /// The manager's name.
         hostname: String,
-        /// How many of the managers are there without it.
+        /// The number of live managers that would remain.
         remaining: u32,
-        /// How many managers there are.
+        /// The total number of managers.
         managers: u32,
     },
     /// There is nothing to roll back to.
     #[error("service {service} has no previous specification to roll back to")]
     NoPreviousSpec {
-        /// Its name.
+        /// The service's name.
         service: String,
     },
     /// The node cannot satisfy the task's reservations.
@@ -202,10 +202,10 @@ pub enum Rejection {
         /// The task's ID.
         id: TaskId,
     },
-    /// Another node has the node's id.
+    /// Another node already has this ID.
     #[error("node ID {id} already belongs to {hostname}: two nodes have the same identity")]
     Impostor {
-        /// The id that both claim.
+        /// The duplicate ID.
         id: NodeId,
         /// The name of the node that had it first.
         hostname: String,
@@ -250,7 +250,7 @@ pub enum Rejection {
         /// Its users.
         users: String,
     },
-    /// Only services may use the network. In Docker's words.
+    /// Only services may use the network. The message matches Docker's.
     #[error(
         "Could not attach to network {network}: rpc error: code = PermissionDenied desc = network \
          {network} not manually attachable"
@@ -279,7 +279,7 @@ impl Rejection {
     }
 }
 
-/// Refuses a change made for another version than the `current` one; version 0 is "whichever".
+/// Rejects a command that expects a version other than `current`. Version 0 matches any.
 pub(crate) fn check_version(
     kind: Kind,
     id: impl fmt::Display,

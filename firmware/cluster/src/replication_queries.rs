@@ -1,4 +1,4 @@
-//! Questions about replicated volumes that need the nodes, services and tasks too.
+//! Queries about replicated volumes that need the nodes, services and tasks too.
 
 use crate::{
     ClusterState, DIRECTORY_LABEL, Feature, Node, NodeId, NodeState, REPLICATION_AVAILABLE,

@@ -25,7 +25,7 @@ pub struct ClusterBackup {
     pub version: Version,
     /// When it was taken.
     pub taken_at: Timestamp,
-    /// What a restore installs.
+    /// The objects that a restore installs.
     pub content: ClusterContent,
     /// The images that the nodes held.
     pub images: Vec<Image>,

@@ -31,7 +31,7 @@ impl ClusterState {
         spec.stack().is_some_and(|stack| self.stacks().contains_key(stack))
     }
 
-    /// How many tasks of a service run. One that is about to end does not count any more.
+    /// A service's replica counts. Tasks that are about to stop do not count as running.
     pub fn replicas(&self, service: &Service) -> Replicas {
         let (mut tasks, mut unfinished) = (0, BTreeSet::new());
         let mut replicas = Replicas::default();
@@ -60,7 +60,8 @@ impl ClusterState {
         replicas
     }
 
-    /// How many tasks run on a node, those that are about to end included: they still need it.
+    /// The number of running tasks on a node. It includes those about to stop, which still need the
+    /// node.
     pub fn running_on(&self, node: NodeId) -> usize {
         self.tasks_on(node).filter(|task| self.runs(task)).count()
     }
@@ -90,7 +91,7 @@ mod tests {
         ];
         assert!(apply(&mut state, 1_000, commands).iter().all(Result::is_ok));
         let replicas = |state: &crate::ClusterState| {
-            state.replicas(state.service(service_id(7)).expect("it is there"))
+            state.replicas(state.service(service_id(7)).expect("it exists"))
         };
         assert_eq!(
             replicas(&state),
@@ -101,7 +102,7 @@ mod tests {
         let ends = Command::SetDesiredState { id: task_id(1), desired: DesiredState::Shutdown };
         assert!(apply(&mut state, 2_000, vec![ends]).iter().all(Result::is_ok));
         assert_eq!(replicas(&state).running, 1);
-        assert_eq!(state.running_on(node_id(1)), 1, "it runs until it has ended");
+        assert_eq!(state.running_on(node_id(1)), 1, "it counts until it exits");
         let lost = Command::SetNodeState {
             id: node_id(2),
             version: Version(0),

@@ -1,4 +1,4 @@
-//! Samples for the unit tests: a small cluster, and one of everything.
+//! Unit test fixtures: a small cluster and a sample of each object.
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
@@ -38,7 +38,7 @@ pub(crate) fn document_id(number: u128) -> DocumentId {
     DocumentId::from_random(number)
 }
 
-/// A document in which every field is set to something.
+/// A secret or config with every field set.
 fn full_document() -> DocumentSpec {
     DocumentSpec {
         kind: DocumentKind::Config,
@@ -53,7 +53,7 @@ pub(crate) fn subnet(text: &str) -> Subnet {
     text.parse().unwrap()
 }
 
-/// A network specification in which every field is set to something.
+/// A network spec with every field set.
 fn full_network() -> NetworkSpec {
     NetworkSpec {
         name: "back".to_owned(),
@@ -73,7 +73,7 @@ fn full_network() -> NetworkSpec {
     }
 }
 
-/// A guest in which every field is set to something.
+/// A standalone container with every field set.
 fn guest() -> Guest {
     let ip = IpAddr::from([10, 9, 1, 6]);
     let place = GuestPlace { network: network_id(4), names: texts(&["shop", "db"]), ips: vec![ip] };
@@ -192,7 +192,7 @@ pub(crate) fn apply_one(state: &mut ClusterState, millis: u64, command: Command)
     apply(state, millis, vec![command]).remove(0)
 }
 
-/// A cluster of two nodes with the service 7, `web`.
+/// A two-node cluster with service 7, `web`.
 pub(crate) fn founded() -> ClusterState {
     let mut state = ClusterState::default();
     let outcomes = apply(
@@ -215,7 +215,7 @@ fn owner_password() -> PasswordHash {
     PasswordHash { rounds: 600_000, salt: [7; 16], hash: [8; 32], crypt: None }
 }
 
-/// A service specification in which every field is set to something.
+/// A service spec with every field set.
 pub(crate) fn full_spec() -> ServiceSpec {
     ServiceSpec {
         name: "everything".to_owned(),
@@ -409,7 +409,7 @@ fn cluster_spec(task_history_limit: u32) -> ClusterSpec {
     ClusterSpec { task_history_limit, ..ClusterSpec::default() }
 }
 
-/// One of each command, in the order of their variants, and each with something in every field.
+/// One of each command, in variant order and with every field set.
 #[expect(clippy::too_many_lines, reason = "one of each")]
 pub(crate) fn every_command() -> Vec<Command> {
     let (node, service, task) = (node_id(3), service_id(8), task_id(1));

@@ -118,11 +118,11 @@ impl Schedule {
             zone,
             former_zones: Vec::new(),
         };
-        // The 31st of February never comes.
+        // Reject schedules that never match, such as 31 February.
         schedule.next(Timestamp::default()).map(|_| schedule)
     }
 
-    /// The first time after an instant.
+    /// The first scheduled time after an instant.
     pub fn next(&self, after: Timestamp) -> Option<Timestamp> {
         let after = Instant::from_millisecond(i64::try_from(after.as_millis()).ok()?).ok()?;
         let after = self.same_local_time(after).map_or(after, |time| time.max(after));
@@ -185,7 +185,7 @@ fn former_zone(entry: &str) -> Option<(TimeZone, Instant)> {
     Some((named_zone(name)?, Instant::from_millisecond(until.parse().ok()?).ok()?))
 }
 
-/// Reads `*`, `*/5`, `1-5`, `mon,wed`, `10-50/10`.
+/// Parses a cron field, such as `*`, `*/5`, `1-5`, `mon,wed` or `10-50/10`.
 fn set(text: &str, first: u32, last: u32, names: &[&str]) -> Option<u64> {
     let number = |text: &str| {
         let named = names.iter().position(|name| name.eq_ignore_ascii_case(text));
@@ -221,10 +221,10 @@ mod tests {
         let labels: Labels = [(SCHEDULE_LABEL, schedule), (TIME_ZONE_LABEL, zone)]
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .into();
-        let schedule = Schedule::of(&labels).expect("it is sound").expect("there is one");
+        let schedule = Schedule::of(&labels).expect("it is valid").expect("it exists");
         let after: Instant = after.parse().expect("an instant");
         let after = Timestamp::from_millis(u64::try_from(after.as_millisecond()).unwrap());
-        let next = schedule.next(after).expect("it comes").as_millis();
+        let next = schedule.next(after).expect("a next run").as_millis();
         Instant::from_millisecond(i64::try_from(next).unwrap()).unwrap().to_string()
     }
 
@@ -262,7 +262,7 @@ mod tests {
         let zone = "CET-1CEST,M3.5.0,M10.5.0/3";
         assert_eq!(next("0 3 * * *", zone, "2026-07-01T00:00:00Z"), "2026-07-01T01:00:00Z");
         assert_eq!(next("0 3 * * *", zone, "2026-12-01T00:00:00Z"), "2026-12-01T02:00:00Z");
-        // The clock goes from 2 to 3.
+        // Daylight saving time skips from 02:00 to 03:00.
         assert_eq!(next("30 2 * * *", zone, "2026-03-28T23:30:00Z"), "2026-03-29T01:30:00Z");
     }
 

@@ -31,7 +31,7 @@ pub struct Service {
     pub updated_at: Timestamp,
     /// The current spec.
     pub spec: ServiceSpec,
-    /// The entry that last changed what its tasks run.
+    /// The entry that last changed its task spec.
     pub spec_version: Version,
     /// The previous spec, for rollbacks.
     pub previous_spec: Option<Box<ServiceSpec>>,
@@ -40,7 +40,8 @@ pub struct Service {
     /// Where each replica last ran with local volumes; empty once the cluster tracks volumes. It does not
     /// count as a change of the service.
     pub volumes: BTreeMap<Slot, VolumePlace>,
-    /// How it is reached now. Does not count as a change of the service either.
+    /// Its allocated virtual IPs and ports. Changing them does not count as a change of the
+    /// service.
     pub endpoint: Endpoint,
     /// Whether its stack is stopped, in which case it runs no tasks.
     pub is_stopped: bool,
@@ -56,7 +57,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// Whether it must run no tasks, because of its owner or an operation.
+    /// Whether it must run no tasks, because its stack is stopped or an operation holds it.
     pub const fn is_suspended(&self) -> bool {
         self.is_stopped || self.is_held
     }
@@ -88,22 +89,22 @@ pub struct ServiceSpec {
     pub name: String,
     /// Labels on the service itself.
     pub labels: Labels,
-    /// How many tasks, and where.
+    /// The scheduling mode.
     pub mode: ServiceMode,
-    /// What each task runs.
+    /// The task template.
     pub task: Arc<TaskSpec>,
     /// The rolling update settings.
     pub update: UpdateConfig,
     /// The rollback settings.
     pub rollback: UpdateConfig,
-    /// How the service is reached.
+    /// The endpoint mode and published ports.
     pub endpoint: EndpointSpec,
     /// The registry credentials; empty for anonymous pulls. They are never displayed and are not
     /// part of the task spec, so changing them restarts nothing.
     pub registry_login: Content,
 }
 
-/// How many tasks a service has, and where.
+/// A service's scheduling mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServiceMode {
     /// A fixed number of tasks on any eligible nodes.
@@ -111,7 +112,7 @@ pub enum ServiceMode {
         /// The number of replicas.
         replicas: u32,
     },
-    /// One on every node that its constraints allow.
+    /// One task on every eligible node.
     Global,
     /// A job that runs a fixed number of tasks to completion.
     ReplicatedJob {
@@ -135,7 +136,7 @@ impl ServiceMode {
         matches!(self, Self::Global | Self::GlobalJob)
     }
 
-    /// Docker's word for it.
+    /// Docker's name for the mode.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Replicated { .. } => "replicated",
@@ -149,22 +150,22 @@ impl ServiceMode {
 /// The rolling update settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateConfig {
-    /// How many slots are changed at a time; 0 means all at once.
+    /// The number of slots that are updated at a time; 0 means all at once.
     pub parallelism: u32,
-    /// How long to wait between one batch and the next.
+    /// The delay between batches.
     pub delay: Duration,
-    /// What to do when too many new tasks fail.
+    /// The action to take when too many new tasks fail.
     pub failure_action: FailureAction,
-    /// For how long after it started a new task's failure counts against the change.
+    /// The period after a new task's start in which its failure counts against the rollout.
     pub monitor: Duration,
-    /// How many of the changed slots may fail, in millionths.
+    /// The tolerated failure ratio of the updated slots, in millionths.
     pub max_failure_millionths: u32,
     /// Whether the new task starts before the old one stops.
     pub order: UpdateOrder,
 }
 
 impl Default for UpdateConfig {
-    /// Swarm's defaults (swarmkit `api/defaults`), monitor 5 s among them.
+    /// Swarm's defaults (swarmkit `api/defaults`), including the 5 s monitor period.
     fn default() -> Self {
         Self {
             parallelism: 1,
@@ -180,16 +181,16 @@ impl Default for UpdateConfig {
 /// What a rollout does when too many new tasks fail.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FailureAction {
-    /// Stops and waits for a person.
+    /// Pauses the rollout until a user resumes it.
     #[default]
     Pause,
     /// Continues the rollout.
     Continue,
-    /// Goes back to the previous specification.
+    /// Rolls back to the previous spec.
     Rollback,
 }
 
-/// Which of a slot's two tasks moves first in a rollout.
+/// The order in which a rollout stops the old task and starts the new one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpdateOrder {
     /// The old task stops, then the new one starts.
@@ -214,12 +215,12 @@ pub struct UpdateStatus {
     pub reason: Option<StatusReason>,
 }
 
-/// How far a rollout is (the Docker API's `UpdateStatus.State`).
+/// The state of a rollout (the Docker API's `UpdateStatus.State`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpdateState {
     /// The update is in progress.
     Updating,
-    /// Stopped by failures; waits for a person.
+    /// The update was paused by failures.
     Paused,
     /// Every slot runs the current spec.
     Completed,
@@ -227,20 +228,20 @@ pub enum UpdateState {
     RollbackStarted,
     /// The rollback was paused by failures.
     RollbackPaused,
-    /// Back at the previous specification.
+    /// Every slot runs the previous spec again.
     RollbackCompleted,
 }
 
-/// How a service is reached.
+/// A service's endpoint mode and published ports.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndpointSpec {
-    /// What its name resolves to.
+    /// The DNS resolution mode.
     pub mode: EndpointMode,
-    /// The ports it is reached at from outside.
+    /// The published ports.
     pub ports: Vec<PortConfig>,
 }
 
-/// What a service's name resolves to.
+/// The DNS resolution mode of a service's name.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EndpointMode {
     /// One virtual IP.
@@ -289,7 +290,7 @@ impl fmt::Display for PortProtocol {
     }
 }
 
-/// On which nodes a published port answers.
+/// The nodes on which a port is published.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PublishMode {
     /// On every node.

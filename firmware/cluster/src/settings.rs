@@ -1,4 +1,4 @@
-//! Settings that are made once for all nodes: the time zone, MQTT, OS updates and notifications.
+//! Cluster-wide settings: the time zone, MQTT, OS updates and notifications.
 //!
 //! Only requests are validated. Stored keys that a release does not know are kept.
 
@@ -64,7 +64,7 @@ pub const VALUE_BYTES: usize = 1024;
 const ZONE_HISTORY: &str = "time.history";
 const FORMER_ZONES: usize = 16;
 
-/// The settings that were made, by key.
+/// The explicitly set values, by key.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Settings(pub(crate) Labels);
@@ -86,7 +86,7 @@ impl Settings {
         self.get(ZONE_HISTORY).unwrap_or_default()
     }
 
-    /// Whether the leader checks for OS updates without being asked.
+    /// Whether the leader checks for OS updates automatically.
     pub fn checks_updates(&self) -> bool {
         self.get(UPDATES_CHECK) != Some("false")
     }

@@ -1,6 +1,6 @@
-//! The state as bytes: what a manager writes to disk and sends to a new member.
+//! The serialized state, which a manager writes to disk and sends to new members.
 //!
-//! Tasks share their specifications in a table, since most tasks of a service run the same.
+//! Task specs are deduplicated in a table, because most tasks of a service have the same one.
 
 pub(crate) mod written_task;
 
@@ -23,16 +23,16 @@ use crate::{
     table::{Objects, Table},
 };
 
-/// The bytes are not a snapshot that this firmware reads.
+/// A snapshot could not be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     /// The snapshot is corrupt or from newer firmware.
     #[error("failed to read the snapshot")]
     Format(#[from] FormatError),
-    /// A task names a specification that is not there.
+    /// A task refers to a spec that is missing from the table.
     #[error("the snapshot lacks the specification of task {id}")]
     MissingSpec {
-        /// Which task.
+        /// The task's ID.
         id: TaskId,
     },
 }
@@ -79,7 +79,7 @@ impl Vocabulary {
     }
 }
 
-/// The state as bytes.
+/// Encodes the state as a snapshot.
 pub fn encode(state: &ClusterState) -> Vec<u8> {
     format::encode(&snapshot(state))
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{DocumentFile, ImageReference, Labels, Platform, TaskPrivileges};
 
-/// What a task runs.
+/// The spec of a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskSpec {
     /// The container.
@@ -17,13 +17,13 @@ pub struct TaskSpec {
     pub restart: RestartPolicy,
     /// Placement constraints and preferences.
     pub placement: Placement,
-    /// The networks it is attached to. `host` means the node's own.
+    /// The networks it is attached to. `host` means the host network.
     pub networks: Vec<NetworkAttachment>,
-    /// The log driver; `None` is Bramble's bounded ring.
+    /// The log driver; `None` selects Bramble's ring buffer.
     pub log_driver: Option<LogDriver>,
-    /// What its node does with it when cut off from the quorum.
+    /// The task's behaviour when its node is partitioned from the quorum.
     pub on_partition: OnPartition,
-    /// Raised by `service update --force`, so that an equal specification rolls out again.
+    /// Incremented by `service update --force`, so that an unchanged spec rolls out again.
     pub force_update: u64,
     /// The signal sent when its secrets or configs change. Without one, the task is replaced.
     pub reload_signal: Option<u8>,
@@ -40,7 +40,7 @@ pub enum ContainerNetwork {
     Own,
     /// The host's namespace.
     Board,
-    /// None of its own.
+    /// No network of its own.
     Nothing,
 }
 
@@ -57,7 +57,7 @@ impl TaskSpec {
     }
 }
 
-/// A container.
+/// The spec of a task's container.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerSpec {
     /// The image.
@@ -68,15 +68,15 @@ pub struct ContainerSpec {
     pub entrypoint: Vec<String>,
     /// Replaces the image's command (Docker's `ContainerSpec.Args`).
     pub arguments: Vec<String>,
-    /// The host name; may hold templates (`{{.Task.Slot}}`).
+    /// The host name; may contain templates (`{{.Task.Slot}}`).
     pub hostname: String,
-    /// `NAME=value` each, on top of the image's; values may hold templates.
+    /// `NAME=value` entries, merged over the image's. Values may contain templates.
     pub environment: Vec<String>,
-    /// The working directory; empty takes the image's.
+    /// The working directory; empty selects the image's.
     pub directory: String,
-    /// `user[:group]`, names or numbers; empty takes the image's.
+    /// `user[:group]`, by name or ID; empty selects the image's.
     pub user: String,
-    /// Further groups.
+    /// Supplementary groups.
     pub groups: Vec<String>,
     /// Whether it has a terminal.
     pub has_terminal: bool,
@@ -84,35 +84,35 @@ pub struct ContainerSpec {
     pub has_open_stdin: bool,
     /// Whether its root file system is read-only.
     pub is_read_only: bool,
-    /// What is mounted into it.
+    /// The mounts.
     pub mounts: Vec<Mount>,
-    /// The signal that asks it to stop, `SIGTERM` or a number; empty takes the image's.
+    /// The stop signal, as a name or number; empty selects the image's.
     pub stop_signal: String,
-    /// How long it has to stop before it is killed; `None` is 10 s.
+    /// The time between the stop signal and `SIGKILL`; `None` means 10 s.
     pub stop_grace_period: Option<Duration>,
-    /// The health check; `None` takes the image's.
+    /// The health check; `None` selects the image's.
     pub healthcheck: Option<Healthcheck>,
     /// Lines for `/etc/hosts`, `address name...`.
     pub hosts: Vec<String>,
-    /// Name servers instead of the node's.
+    /// DNS servers that replace the node's.
     pub dns_servers: Vec<String>,
     /// Search domains.
     pub dns_search: Vec<String>,
     /// Resolver options.
     pub dns_options: Vec<String>,
-    /// Whether a tiny init runs as its first process; `None` takes the default (no).
+    /// Whether a minimal init runs as PID 1; `None` means no.
     pub has_init: Option<bool>,
-    /// Kernel parameters of its namespaces.
+    /// Namespaced kernel parameters.
     pub sysctls: Labels,
-    /// Capabilities on top of the default set, `CAP_NET_ADMIN`; `ALL` is all.
+    /// Capabilities added to the default set, such as `CAP_NET_ADMIN` or `ALL`.
     pub capabilities_added: Vec<String>,
-    /// Capabilities taken from the default set; `ALL` is all.
+    /// Capabilities dropped from the default set, or `ALL`.
     pub capabilities_dropped: Vec<String>,
     /// Resource limits of its processes.
     pub ulimits: Vec<Ulimit>,
     /// The OOM score adjustment, -1000 to 1000.
     pub oom_score_adjustment: i32,
-    /// Bytes of `/dev/shm`; 0 is 64 MiB.
+    /// The size of `/dev/shm` in bytes; 0 means 64 MiB.
     pub shared_memory_bytes: u64,
     /// Secrets, then configs.
     pub documents: Vec<DocumentFile>,
@@ -122,41 +122,41 @@ pub struct ContainerSpec {
     pub storage_bytes: u64,
 }
 
-/// Something mounted into a container.
+/// A container mount.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {
     /// The mount type and its options.
     pub kind: MountKind,
-    /// Where in the container, absolute.
+    /// The absolute path in the container.
     pub target: String,
     /// Whether it is read-only.
     pub is_read_only: bool,
 }
 
-/// What kind of mount.
+/// The type of a mount.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MountKind {
     /// A bind mount of a host path.
     Bind {
-        /// The path, absolute; it must exist.
+        /// The absolute host path, which must exist.
         source: String,
         /// The mount propagation mode.
         propagation: Propagation,
     },
-    /// A volume of the node.
+    /// A local volume.
     Volume {
         /// Its name; empty creates an anonymous volume.
         name: String,
-        /// Labels on it if it is made.
+        /// The labels to set if the volume is created.
         labels: Labels,
         /// Whether the image's files at the target are left out of a new volume.
         is_not_filled: bool,
         /// The options of Docker's `local` driver, used if the volume is created.
         options: Labels,
     },
-    /// Memory.
+    /// An in-memory file system.
     Tmpfs {
-        /// At most this many bytes; 0 is half the node's memory.
+        /// The size limit in bytes; 0 means half the node's memory.
         size_bytes: u64,
         /// Permission bits; 0 is 1777 (octal).
         mode: u32,
@@ -182,15 +182,15 @@ pub enum Propagation {
 pub struct Healthcheck {
     /// `["NONE"]`, `["CMD", …]` or `["CMD-SHELL", line]`.
     pub test: Vec<String>,
-    /// Between two tests.
+    /// The time between checks.
     pub interval: Option<Duration>,
-    /// For one test.
+    /// The timeout of one check.
     pub timeout: Option<Duration>,
     /// The consecutive failures after which the container is unhealthy.
     pub retries: u32,
-    /// After the start, failures do not count for this long.
+    /// The period after the start during which failures do not count.
     pub start_period: Option<Duration>,
-    /// Between two tests in the start period.
+    /// The time between checks during the start period.
     pub start_interval: Option<Duration>,
 }
 
@@ -208,26 +208,26 @@ pub struct Ulimit {
 /// A task's resource limits and reservations. Zero means unset.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceLimits {
-    /// CPU time at most, in billionths of a core.
+    /// The CPU limit, in billionths of a core.
     pub limit_nano_cpus: u64,
-    /// Memory at most, in bytes.
+    /// The memory limit, in bytes.
     pub limit_memory_bytes: u64,
-    /// Processes and threads at most.
+    /// The maximum number of processes and threads.
     pub limit_pids: u64,
-    /// CPU time that a node must have free.
+    /// The CPU reservation, in billionths of a core.
     pub reserved_nano_cpus: u64,
-    /// Memory that a node must have free.
+    /// The memory reservation, in bytes.
     pub reserved_memory_bytes: u64,
 }
 
-/// What happens when a task ends.
+/// The policy for replacing a task that has exited.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestartPolicy {
     /// Which exits cause a restart.
     pub condition: RestartCondition,
     /// The restart delay. `None` starts at 0.1 s and doubles while tasks keep exiting early.
     pub delay: Option<Duration>,
-    /// How many times within the window; 0 is without limit.
+    /// The maximum number of restarts within the window; 0 is unlimited.
     pub max_attempts: u64,
     /// The time window for counting restarts; `None` or zero is unbounded.
     pub window: Option<Duration>,
@@ -239,7 +239,7 @@ pub enum RestartCondition {
     /// Every exit.
     #[default]
     Any,
-    /// After an exit code other than 0.
+    /// Exits with a non-zero status.
     OnFailure,
     /// Never restart.
     None,
@@ -248,20 +248,20 @@ pub enum RestartCondition {
 /// Placement constraints and preferences.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
-    /// All of these must hold of the node.
+    /// The constraints, all of which a node must meet.
     pub constraints: Vec<Constraint>,
     /// Spread preferences, in order of precedence.
     pub preferences: Vec<SpreadPreference>,
-    /// At most this many tasks of the service on one node; 0 is without limit.
+    /// The maximum number of the service's tasks per node; 0 is unlimited.
     pub max_replicas_per_node: u32,
-    /// The node must be one of these; none is any. An empty field of a platform is any, too.
+    /// The allowed platforms. An empty list or an empty field matches any.
     pub platforms: Vec<Platform>,
 }
 
-/// Something that must hold of a node, `node.labels.room==kitchen`.
+/// A placement constraint, such as `node.labels.room==kitchen`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Constraint {
-    /// What is compared: `node.id`, `node.hostname`, `node.role`, `node.platform.os`,
+    /// The node attribute: `node.id`, `node.hostname`, `node.role`, `node.platform.os`,
     /// `node.platform.arch`, `node.labels.<name>` or `engine.labels.<name>`.
     pub attribute: String,
     /// The operator.
@@ -270,7 +270,7 @@ pub struct Constraint {
     pub value: String,
 }
 
-/// How a constraint compares.
+/// A constraint's comparison operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConstraintOperator {
     /// `==`
@@ -304,12 +304,12 @@ pub struct LogDriver {
     pub options: Labels,
 }
 
-/// What a node does with a task when it is cut off from the quorum.
+/// A task's behaviour when its node is partitioned from the quorum.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OnPartition {
-    /// Keeps it running; it may run twice until the partition heals.
+    /// The task keeps running, and may have a second instance until the partition heals.
     #[default]
     Keep,
-    /// Stops it before the leader may start it elsewhere.
+    /// The task stops before the leader may start it elsewhere.
     Stop,
 }

@@ -21,13 +21,14 @@ pub struct Stack {
     pub revisions: Vec<StackRevision>,
     /// Pruned networks, which the leader removes once their last task has stopped.
     pub retired_networks: Vec<NetworkId>,
-    /// What installed it. Later deployments keep the owner.
+    /// Whether a user or Bramble installed it. Later deployments keep the owner.
     pub owner: StackOwner,
     /// How it is updated.
     pub updates: crate::UpdateSettings,
 }
 
-/// What installed a stack. Automation changes only its own stacks. Variants are only ever appended.
+/// The installer of a stack. Automation changes only its own stacks. Variants are only ever
+/// appended.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StackOwner {
@@ -41,7 +42,7 @@ pub enum StackOwner {
 /// One deployment of a stack.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackRevision {
-    /// Counts from 1.
+    /// The revision number, starting at 1.
     pub number: u64,
     /// When it was deployed.
     pub created_at: Timestamp,

@@ -1,4 +1,4 @@
-//! The replicated state: every object of the cluster, and the look-ups that follow from them.
+//! The replicated state: all cluster objects, and lookups over them.
 
 pub(crate) mod registry_login;
 
@@ -16,9 +16,9 @@ use crate::{
 
 /// Everything that the managers agree on.
 ///
-/// A clone shares everything, at any size. Only [`ClusterState::apply`] changes it, so
-/// that the indexes always follow the objects. Equality, snapshots and backups destructure it
-/// without `..`, so that the compiler reports a field that they omit.
+/// Cloning is O(1). Only [`ClusterState::apply`] changes it, so that the indexes always follow the
+/// objects. Equality, snapshots and backups destructure it without `..`, so that the compiler
+/// reports a field that they omit.
 #[derive(Debug, Clone, Default)]
 pub struct ClusterState {
     pub(crate) version: Version,
@@ -47,11 +47,11 @@ pub struct ClusterState {
     pub(crate) clock_steps: Arc<crate::ClockSteps>,
     pub(crate) notifications: Option<Arc<crate::notifications::Notifications>>,
     pub(crate) index: Index,
-    /// That of the task that was created last: the next one may share it.
+    /// The origin of the most recently created task, which the next task may share.
     pub(crate) last_origin: Option<Arc<Origin>>,
 }
 
-/// Two states are equal if they hold the same; the indexes follow from that.
+/// Compares only the objects, because the indexes are derived from them.
 impl PartialEq for ClusterState {
     #[deny(unused_variables)]
     fn eq(&self, other: &Self) -> bool {
@@ -130,17 +130,17 @@ impl ClusterState {
         self.cluster.as_deref()
     }
 
-    /// The nodes, by id.
+    /// The nodes, by ID.
     pub const fn nodes(&self) -> &Objects<NodeId, Node> {
         &self.nodes
     }
 
-    /// The services, by id.
+    /// The services, by ID.
     pub const fn services(&self) -> &Objects<ServiceId, Service> {
         self.services.all()
     }
 
-    /// The tasks, by id; history included.
+    /// The tasks, by ID; history included.
     pub const fn tasks(&self) -> &Objects<TaskId, Task> {
         &self.tasks
     }
@@ -160,12 +160,12 @@ impl ClusterState {
         self.accesses.by_name(name)
     }
 
-    /// The networks, by id.
+    /// The networks, by ID.
     pub const fn networks(&self) -> &Objects<NetworkId, Network> {
         self.networks.all()
     }
 
-    /// The network that a name or an id means, as a service's specification has it.
+    /// Looks up a network by name or ID, as a service spec refers to it.
     pub fn network(&self, target: &str) -> Option<&Network> {
         let by_id = || self.networks.all().get(&target.parse::<NetworkId>().ok()?).map(Arc::as_ref);
         self.networks.by_name(target).or_else(by_id)
@@ -176,7 +176,7 @@ impl ClusterState {
         self.networks.all().values().find(|network| network.spec.is_ingress).map(Arc::as_ref)
     }
 
-    /// The secrets and configs, by id.
+    /// The secrets and configs, by ID.
     pub const fn documents(&self) -> &Objects<DocumentId, Document> {
         self.documents.all()
     }
@@ -191,12 +191,12 @@ impl ClusterState {
         &self.guests
     }
 
-    /// Whether a service, a guest or a task that has not ended has an address.
+    /// Whether an address is allocated to a service, a standalone container or a non-terminal task.
     pub fn is_taken(&self, address: &Address) -> bool {
         self.index.is_taken(address)
     }
 
-    /// The nodes that were removed, and when; they are refused.
+    /// The removed nodes and their removal times. They cannot rejoin.
     pub fn removed_nodes(&self) -> &BTreeMap<NodeId, Timestamp> {
         &self.removed_nodes
     }
@@ -207,17 +207,17 @@ impl ClusterState {
         is_by_hand || !self.services().is_empty() || !self.tasks.is_empty()
     }
 
-    /// A node by id.
+    /// A node by ID.
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         self.nodes.get(&id).map(Arc::as_ref)
     }
 
-    /// A service by id.
+    /// A service by ID.
     pub fn service(&self, id: ServiceId) -> Option<&Service> {
         self.services.all().get(&id).map(Arc::as_ref)
     }
 
-    /// A task by id.
+    /// A task by ID.
     pub fn task(&self, id: TaskId) -> Option<&Task> {
         self.tasks.get(&id).map(Arc::as_ref)
     }
@@ -227,17 +227,17 @@ impl ClusterState {
         self.services.by_name(name)
     }
 
-    /// The tasks of a service, by slot; history included, also after the service was removed.
+    /// The tasks of a service by slot, including history, even if the service was removed.
     pub fn tasks_of(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
         self.index.of_service(service).filter_map(|task| self.tasks.get(&task))
     }
 
-    /// The tasks of one slot of a service, by id; history included.
+    /// The tasks of one slot of a service, by ID; history included.
     pub fn tasks_in(&self, service: ServiceId, slot: Slot) -> impl Iterator<Item = &Arc<Task>> {
         self.index.in_slot(service, slot).filter_map(|task| self.tasks.get(&task))
     }
 
-    /// The tasks on a node, by id; history included.
+    /// The tasks on a node, by ID; history included.
     pub fn tasks_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
         self.index.on_node(node).filter_map(|task| self.tasks.get(&task))
     }
@@ -264,7 +264,7 @@ impl ClusterState {
         named.max_by_key(|image| (image.named_at, image.digest)).map(Arc::as_ref)
     }
 
-    /// The image that a specification means.
+    /// Resolves a spec's image reference.
     pub fn image(&self, reference: &ImageReference) -> Option<&Image> {
         match reference.digest {
             Some(digest) => self.images.get(&digest).map(Arc::as_ref),
@@ -286,14 +286,14 @@ impl ClusterState {
         Some(task)
     }
 
-    /// Inserts or replaces a guest.
+    /// Inserts or replaces a standalone container.
     pub(crate) fn enter_guest(&mut self, guest: Guest) {
         self.take_guest(guest.id);
         self.index.readdress(&[], &guest.addresses);
         self.guests.insert(guest.id, Arc::new(guest));
     }
 
-    /// Removes a guest.
+    /// Removes a standalone container.
     pub(crate) fn take_guest(&mut self, id: ContainerId) -> Option<Arc<Guest>> {
         let guest = self.guests.remove(&id)?;
         self.index.readdress(&guest.addresses, &[]);

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{TaskStatus, UpdateStatus};
 
-/// What a task's error or a rolling update's message is about.
+/// The typed reason for a task's error or a rolling update's message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StatusReason {
     /// The cluster holds updates.
@@ -57,14 +57,14 @@ impl StatusReason {
 }
 
 impl TaskStatus {
-    /// What the error is about, whichever release wrote it.
+    /// The reason for the error, whichever release wrote it.
     pub fn reason(&self) -> Option<StatusReason> {
         self.reason.or_else(|| StatusReason::decode_legacy(&self.error))
     }
 }
 
 impl UpdateStatus {
-    /// What the message is about, whichever release wrote it.
+    /// The reason for the message, whichever release wrote it.
     pub fn reason(&self) -> Option<StatusReason> {
         self.reason.or_else(|| StatusReason::decode_legacy(&self.message))
     }

@@ -29,7 +29,8 @@ pub struct ParseSubnetError {
 }
 
 impl Subnet {
-    /// The subnet of `prefix` bits that an address is in. Too many bits count as all.
+    /// The subnet of length `prefix` that contains an address. The length is clamped to the address
+    /// size.
     pub fn new(address: IpAddr, prefix: u8) -> Self {
         let network = IpNet::new(address, prefix).unwrap_or_else(|_| address.into());
         Self { first: network.network(), prefix: network.prefix_len() }
@@ -50,7 +51,7 @@ impl Subnet {
         self.first.is_ipv4()
     }
 
-    /// How many addresses it has; at most what a `u64` holds.
+    /// The number of addresses, saturating at `u64::MAX`.
     pub const fn size(self) -> u64 {
         let bits = if self.first.is_ipv4() { 32 } else { 128 } - self.prefix as u32;
         if bits >= 64 { u64::MAX } else { 1 << bits }
@@ -88,7 +89,7 @@ impl Subnet {
         Self::new(address, self.prefix).first == self.first
     }
 
-    /// Whether any address is in both.
+    /// Whether the subnets share an address.
     pub fn overlaps(self, other: Self) -> bool {
         self.contains(other.first) || other.contains(self.first)
     }
@@ -144,7 +145,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_subnet_reads_back_and_holds_its_addresses_alone(bits in any::<u32>(), prefix in 0_u8..=32) {
+        fn a_subnet_round_trips_and_contains_only_its_addresses(bits in any::<u32>(), prefix in 0_u8..=32) {
             let address = IpAddr::from(Ipv4Addr::from_bits(bits));
             let subnet = Subnet::new(address, prefix);
             prop_assert_eq!(subnet.to_string().parse(), Ok(subnet));

@@ -14,7 +14,7 @@ use crate::{Kind, Rejection, Version, rejection::check_version};
 /// comparing two versions takes time proportional to their differences.
 pub type Objects<Id, T> = OrdMap<Id, Arc<T>>;
 
-/// An object that people create and name.
+/// An object that users create and name.
 pub trait Named: Clone {
     /// The ID type.
     type Id: Copy + Ord + fmt::Display;
@@ -40,7 +40,7 @@ pub trait Named: Clone {
     }
 }
 
-/// The objects of one kind, by id. A clone shares them.
+/// The objects of one kind, by ID. A clone shares them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Table<T: Named> {
     objects: Objects<T::Id, T>,
@@ -54,7 +54,7 @@ impl<T: Named> Default for Table<T> {
 }
 
 impl<T: Named> Table<T> {
-    /// All of them.
+    /// All objects.
     pub(crate) const fn all(&self) -> &Objects<T::Id, T> {
         &self.objects
     }
@@ -70,12 +70,12 @@ impl<T: Named> Table<T> {
         id.and_then(|id| self.objects.get(id)).map(Arc::as_ref)
     }
 
-    /// Whether one with this id and name may be created.
+    /// Checks that an object with this ID and name can be created.
     pub(crate) fn check_new(&self, id: T::Id, name: &str) -> Result<(), Rejection> {
         self.check_new_of(T::KIND, id, name)
     }
 
-    /// The same for one of a kind.
+    /// Like [`Self::check_new`], in the namespace of one kind.
     pub(crate) fn check_new_of(&self, kind: Kind, id: T::Id, name: &str) -> Result<(), Rejection> {
         if self.objects.contains_key(&id) {
             return Err(Rejection::exists(kind, id));
@@ -116,7 +116,7 @@ impl<T: Named> Table<T> {
     }
 }
 
-/// Written as the list of its objects.
+/// A table is serialized as a list of its objects.
 impl<T: Named + Serialize> Serialize for Table<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.objects.values().map(Arc::as_ref))

@@ -9,7 +9,7 @@ use crate::{
     Address, NodeId, ServiceId, StatusReason, TaskId, TaskSpec, Timestamp, Version, limits,
 };
 
-/// One run of a service's container on one node. The fields of its [`Origin`] read as its own.
+/// One run of a service's container on one node. It dereferences to its [`Origin`].
 ///
 /// A manager keeps thousands, so this holds only what differs from task to task.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,28 +32,28 @@ pub struct Task {
     pub status: TaskStatus,
     /// When its container first ran; `None` until then.
     pub started_at: Option<Timestamp>,
-    /// Its addresses, since it has a node. They are free again when it has ended.
+    /// Its addresses, allocated when it is assigned and released when it becomes terminal.
     pub addresses: Box<[Address]>,
 }
 
-/// A task's immutable fields, shared by identical tasks from one entry.
+/// A task's immutable fields, shared by IDentical tasks from one entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origin {
     /// The entry that created the task; orders the tasks of a slot.
     pub created: Version,
-    /// When that was.
+    /// The creation time.
     pub created_at: Timestamp,
-    /// The service it is a part of.
+    /// The service's ID.
     pub service: ServiceId,
-    /// The service's name when the task was created; the service may be gone before its tasks.
+    /// The service's name when the task was created; the service may be removed before its tasks.
     pub service_name: String,
-    /// Which of the service's specifications it runs.
+    /// The version of the service spec that it runs.
     pub spec_version: Version,
-    /// What it runs: the service's task specification when the task was created.
+    /// The service's task spec at the time of creation.
     pub spec: Arc<TaskSpec>,
     /// Why it was created.
     pub cause: TaskCause,
-    /// How often tasks of its slot ended before it.
+    /// The restart counters inherited from the slot's earlier tasks.
     pub restarts: Restarts,
 }
 
@@ -90,8 +90,7 @@ pub enum TaskCause {
     Restarted,
     /// The service's specification changed.
     Updated,
-    /// The node of the task before it was lost, drained or left, or no longer meets the
-    /// constraints.
+    /// The previous task's node was lost, was drained, left or no longer meets the constraints.
     Moved,
     /// The slot was rebalanced to a less loaded node.
     Balanced,
@@ -103,13 +102,13 @@ pub enum TaskCause {
 pub struct Restarts {
     /// The number of consecutive early exits.
     pub in_a_row: u32,
-    /// How many since the restart policy's window began.
+    /// The number of restarts in the restart policy's current window.
     pub in_window: u64,
     /// When that window began.
     pub window_since: Timestamp,
 }
 
-/// The place a task fills. At most one task of a slot should run at a time.
+/// A task's position in its service. At most one task of a slot should run at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Slot {
     /// The n-th replica, counted from 1.
@@ -136,21 +135,21 @@ pub enum TaskState {
     /// Created by the orchestrator.
     #[default]
     New,
-    /// Waits for a node.
+    /// Waiting to be scheduled.
     Pending,
-    /// Has a node, by the scheduler.
+    /// Assigned to a node by the scheduler.
     Assigned,
-    /// The node fetches its image and makes its file system.
+    /// The node is fetching its image and creating its root file system.
     Preparing,
-    /// The node starts its container.
+    /// The node is starting its container.
     Starting,
-    /// Its container runs.
+    /// Its container is running.
     Running,
-    /// Its container ended with exit code 0.
+    /// Its container exited with status 0.
     Complete,
-    /// Its container ended as it was asked to.
+    /// Its container was stopped on request.
     Shutdown,
-    /// Its container ended otherwise.
+    /// Its container failed.
     Failed,
     /// The node could not run it.
     Rejected,
@@ -170,12 +169,12 @@ impl TaskState {
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum DesiredState {
-    /// It should run (or have run to its end, if it ends by itself).
+    /// The task should be running, or run to completion.
     #[default]
     Running,
-    /// It should stop, and stay as history.
+    /// The task should stop and be kept as history.
     Shutdown,
-    /// It should stop, and be forgotten.
+    /// The task should stop and be deleted.
     Remove,
 }
 
@@ -188,13 +187,13 @@ pub struct TaskStatus {
     pub since: Timestamp,
     /// A human-readable message ("started", "preparing").
     pub message: ArcStr,
-    /// What went wrong, or why it waits; empty if nothing did.
+    /// The error, or the reason why the task is waiting; otherwise empty.
     pub error: ArcStr,
-    /// The container's exit code, once it ended; 128 + n if signal n ended it.
+    /// The container's exit code, once it has exited; 128 + n if signal n killed it.
     pub exit_code: Option<i32>,
     /// Whether it was OOM-killed.
     pub is_out_of_memory: bool,
-    /// The container's process on its node, while it runs.
+    /// The host PID of the container's main process, while it runs.
     pub pid: Option<u32>,
     /// The stored reason. Read it with [`Self::reason()`].
     pub reason: Option<StatusReason>,

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
-// Aligned as a `u64`, an optional one would take 16 bytes, not 12.
+// With `u64` alignment, an optional timestamp would take 16 bytes instead of 12.
 #[repr(C, packed(4))]
 pub struct Timestamp(u64);
 
@@ -28,7 +28,7 @@ impl Timestamp {
         self.0
     }
 
-    /// How long after `earlier` this is; zero if it is not after.
+    /// The time elapsed since `earlier`, saturating at zero.
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }

@@ -1,4 +1,4 @@
-//! The owner's choices for the updates of one stack.
+//! The administrator's choices for the updates of one stack.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,12 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Digest, Timestamp};
 
-/// They are stored apart from the revisions, so they survive edits and rollbacks.
+/// A stack's update settings. They are stored apart from its revisions, so they survive edits and
+/// rollbacks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateSettings {
     /// The mounts, and directories in them, that checkpoints leave out.
     pub excluded: BTreeSet<String>,
-    /// The large volumes that the owner chose to keep in checkpoints.
+    /// The large volumes that the administrator chose to keep in checkpoints.
     pub included: BTreeSet<String>,
     /// When unattended updates may start; `None` disables them.
     pub window: Option<UpdateWindow>,

@@ -16,7 +16,7 @@ pub use document::document_spec;
 pub use guest::guest;
 use text::{duration, labels, list, optional_duration, text};
 
-/// The networks that a container may ask for on any node.
+/// The networks that exist on every node.
 const BUILTIN_NETWORKS: [&str; 3] = ["bridge", "host", "none"];
 
 /// The ports that nodes listen on, with their purposes. Publishing one would shadow it on every
@@ -199,7 +199,7 @@ pub fn image(image: &Image) -> Result<(), Rejection> {
     image.names.iter().try_for_each(|name| text::at_most("image name", name, 512))
 }
 
-/// Checks a name that is a part of a host name: letters, digits, `-` and `_`, neither first nor last.
+/// Checks a name that is used in host names: letters and digits, with `-` and `_` only in between.
 pub fn name(field: &str, name: &str) -> Result<(), Rejection> {
     let invalid = |reason: &str| Err(Rejection::invalid(field, reason));
     if name.is_empty() {

@@ -13,12 +13,12 @@ pub struct Vitals {
     pub memory_used_bytes: u64,
     /// Total memory, in bytes.
     pub memory_total_bytes: u64,
-    /// Its processor's temperature in thousandths of a degree Celsius; `None` without a sensor.
+    /// The CPU temperature in thousandths of a degree Celsius; `None` without a sensor.
     pub temperature_millicelsius: Option<i32>,
     /// Bytes in use on the file system that holds its data.
     pub disk_used_bytes: u64,
-    /// Bytes that file system has.
+    /// The size of that file system, in bytes.
     pub disk_total_bytes: u64,
-    /// How long it has been up.
+    /// The time since boot.
     pub uptime: Duration,
 }

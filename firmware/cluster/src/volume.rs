@@ -92,7 +92,8 @@ pub enum VolumeState {
     Missing,
 }
 
-/// A slot that uses a volume. The service goes by name, so the binding survives its removal.
+/// A slot that uses a volume. The service is identified by name, so the binding survives its
+/// removal.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct VolumeUser {
     /// The service's name.
@@ -132,7 +133,7 @@ pub struct VolumeSurvey {
     pub names: BTreeSet<String>,
     /// The images of replicated volumes that nodes must delete and then report as deleted.
     pub retired: BTreeSet<RetiredCopy>,
-    /// The volume names and paths that a policy calls caches. No slot is bound to them.
+    /// The volume names and paths that a policy marks as caches. No slot is bound to them.
     pub caches: BTreeSet<String>,
 }
 

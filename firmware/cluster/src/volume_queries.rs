@@ -1,4 +1,4 @@
-//! Questions about volumes that need the nodes, services and tasks too.
+//! Queries about volumes that need the nodes, services and tasks too.
 
 use std::sync::Arc;
 
@@ -85,7 +85,7 @@ impl ClusterState {
         required.is_some_and(|node| task.node == Some(node.id))
     }
 
-    /// Why a volume's data is out of reach and what to do about it; `None` if it is available.
+    /// Why a volume's data is unavailable and what to do about it; `None` if it is available.
     pub fn volume_outage(&self, volume: &Volume) -> Option<String> {
         if let Some(replication) = volume.replication.as_ref().filter(|it| it.is_imported()) {
             return self.replication_outage(volume, replication);

@@ -1,11 +1,11 @@
 //! Schedules are user input: any string must be parsed or rejected promptly.
 
-#![expect(clippy::tests_outside_test_module, reason = "this whole program is tests")]
+#![expect(clippy::tests_outside_test_module, reason = "an integration test crate")]
 
 use bramble_cluster::{Labels, SCHEDULE_LABEL, Schedule, TIME_ZONE_LABEL, Timestamp};
 use proptest::prelude::{any, prop_assert, proptest};
 
-/// The first times after an instant; none if it is refused.
+/// The first scheduled times after an instant; empty if the schedule is invalid.
 fn times(schedule: String, zone: String, after: u64) -> Vec<Timestamp> {
     let labels: Labels =
         [(SCHEDULE_LABEL.to_owned(), schedule), (TIME_ZONE_LABEL.to_owned(), zone)].into();

@@ -47,7 +47,7 @@ mod tests {
             "{taken}"
         );
         assert!(add(5_000, 2, 9_000).is_ok());
-        assert!(add(5_000, 3, 5_000).is_err(), "it would have run out already");
+        assert!(add(5_000, 3, 5_000).is_err(), "it would already be expired");
         assert_eq!(state.accesses().len(), 1);
         assert!(state.access_by_name("laptop").is_some_and(|access| access.id == access_id(2)));
         let remove = Command::RemoveAccess { id: access_id(2) };

@@ -37,7 +37,8 @@ impl ClusterState {
         })
     }
 
-    /// Installs a backup's certificates. A local CA that devices may trust yields only to another.
+    /// Installs a backup's certificates. Devices may trust the current local CA, so it is kept
+    /// unless the backup has one.
     pub(super) fn restore_acme(&mut self, restored: Option<Arc<Acme>>) {
         let Some(mut acme) = restored else { return };
         if let Some(own) = self.local_ca() {
@@ -57,7 +58,7 @@ impl ClusterState {
 }
 
 impl Acme {
-    /// Applies a command, unless what it was planned against has changed.
+    /// Applies a command, unless it is stale.
     pub fn apply(&mut self, command: &AcmeCommand) -> Outcome {
         require_current(command.generation == self.generation)?;
         match &command.change {
@@ -121,7 +122,7 @@ impl Acme {
     }
 }
 
-/// A delay that a server demanded stays.
+/// Clears the backoff, except for a delay that a server demanded.
 fn end_backoff(entry: &mut AcmeEntry) {
     match &mut entry.failure {
         Some(failure) if failure.retry_after.is_some() => failure.count = 0,

@@ -106,12 +106,12 @@ mod tests {
         assert_eq!(
             apply_one(&mut state, 6_000, distrust(7)),
             Ok(Applied::Unchanged),
-            "an old plan"
+            "a stale plan"
         );
         assert_eq!(apply_one(&mut state, 6_000, distrust(8)), Ok(Applied::Done));
         let cluster = state.cluster().expect("a cluster");
         assert!(!cluster.is_authority_changing());
-        assert_eq!(cluster.former_authorities.len(), 2, "who knows them alone is led on");
+        assert_eq!(cluster.former_authorities.len(), 2, "kept for peers that trust only those");
     }
 
     #[test]
@@ -123,10 +123,10 @@ mod tests {
         let (digest, successor) = (Digest::from_bytes([1; 32]), Vec::new());
         let stale = Command::ReplaceAuthority { version, authority, digest, successor };
         assert!(matches!(apply_one(&mut state, 1, stale), Err(Rejection::Stale { .. })));
-        for number in 0..u8::try_from(limits::FORMER_AUTHORITIES).expect("a few") {
+        for number in 0..u8::try_from(limits::FORMER_AUTHORITIES).expect("a small count") {
             assert_eq!(replace(&mut state, number), Ok(Applied::Done));
         }
-        let refused = replace(&mut state, 99).expect_err("a board may be away since the first");
+        let refused = replace(&mut state, 99).expect_err("a node may still rely on the first CA");
         assert!(refused.to_string().contains("unreachable nodes still depend"), "{refused}");
     }
 

@@ -1,4 +1,4 @@
-//! Commands about guests: standalone containers attached to overlay networks.
+//! Commands about standalone containers on overlay networks.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl ClusterState {
-    /// Adds or updates a guest. It keeps the addresses that are still valid.
+    /// Adds or updates a standalone container. It keeps the addresses that are still valid.
     pub(super) fn put_guest(&mut self, wanted: &Guest, stamp: Stamp) -> Outcome {
         let node = self.node(wanted.node).filter(|node| !node.has_left);
         node.ok_or_else(|| self.no_node(wanted.node))?;
@@ -50,7 +50,7 @@ impl ClusterState {
         Ok(Applied::Done)
     }
 
-    /// Records a guest's addresses or the allocation error.
+    /// Records a standalone container's addresses or the allocation error.
     pub(super) fn settle_guest(
         &mut self,
         id: ContainerId,
@@ -73,7 +73,7 @@ impl ClusterState {
         Ok(Applied::Done)
     }
 
-    /// Removes a guest and releases its addresses.
+    /// Removes a standalone container and releases its addresses.
     pub(super) fn remove_guest(&mut self, id: ContainerId) -> Outcome {
         Ok(match self.take_guest(id) {
             Some(_) => Applied::Done,
@@ -81,7 +81,7 @@ impl ClusterState {
         })
     }
 
-    /// Removes the guests of a departed node.
+    /// Removes the standalone containers of a departed node.
     pub(super) fn remove_guests_of(&mut self, node: NodeId) {
         let guests = self.guests.values().filter(|guest| guest.node == node);
         for id in guests.map(|guest| guest.id).collect::<Vec<_>>() {
@@ -89,7 +89,7 @@ impl ClusterState {
         }
     }
 
-    /// The guests that block a network's removal. Guests on down nodes do not count.
+    /// The standalone containers that block a network's removal. Those on down nodes do not count.
     pub(super) fn guests_on(&self, network: NetworkId) -> impl Iterator<Item = &Arc<Guest>> {
         self.guests.values().filter(move |guest| {
             let node = self.node(guest.node);
@@ -98,7 +98,7 @@ impl ClusterState {
         })
     }
 
-    /// Detaches the guests of down nodes from a removed network.
+    /// Detaches the standalone containers of down nodes from a removed network.
     pub(super) fn forget_network(&mut self, network: NetworkId) {
         let is_its = |guest: &&Arc<Guest>| guest.places.iter().any(|it| it.network == network);
         for guest in self.guests.values().filter(is_its).cloned().collect::<Vec<_>>() {

@@ -9,7 +9,7 @@ use crate::{
     limits, validate,
 };
 
-/// How many users of a network are named when it can not be removed.
+/// The maximum number of users that a "network in use" error lists.
 const USERS_NAMED: usize = 5;
 
 impl ClusterState {
@@ -126,7 +126,7 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Whether the networks that a service names exist.
+    /// Checks that a service's networks exist.
     pub(super) fn check_networks(&self, spec: &ServiceSpec) -> Result<(), Rejection> {
         if spec.task.network() != ContainerNetwork::Own {
             return Ok(());
@@ -217,7 +217,7 @@ impl ClusterState {
     }
 }
 
-/// An eighth of a subnet, close to its end, as an example.
+/// An example range for error messages: an eighth of the subnet, near its end.
 fn part(subnet: Subnet) -> Subnet {
     let size = subnet.size() / 8;
     let first = subnet.address(size * 6).unwrap_or_else(|| subnet.first());

@@ -1,7 +1,7 @@
 //! Host names that the cluster assigns.
 //!
 //! The suffix of a new node is chosen here and not by a planner, because any manager admits nodes,
-//! and identical cards join at the same moment.
+//! and nodes with identical SD cards join at the same moment.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -88,7 +88,7 @@ impl ClusterState {
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
         let wanted = if wanted.chars().all(is_plain) { wanted } else { "node" };
         let nodes = || self.nodes.values();
-        // A name that several cards have does not mark its bearer as a replacement.
+        // If several nodes are configured with this name, it does not identify a replacement.
         let is_common = requested.is_empty()
             && nodes().any(|node| node.configured_name == wanted && !node.has_name(wanted));
         if nodes().all(|node| !node.has_name(wanted) || (yields(node, wanted) && !is_common)) {
@@ -147,7 +147,8 @@ impl ClusterState {
                 }
             });
         }
-        // A reflashed node has its disks by name alone. Their versions stay, so nothing is remounted.
+        // A reflashed node owns its disks by host name only. Their versions stay, so nothing is
+        // remounted.
         let node = self.node(id).cloned();
         let is_namesake_left = self.nodes.values().any(|it| it.description.hostname == old);
         for (name, disk) in Arc::make_mut(&mut self.disks) {

@@ -225,7 +225,8 @@ impl ClusterState {
         Ok(next)
     }
 
-    /// A node's next report would come too late, and would take an empty directory for a lost one.
+    /// Records a restored copy now. The node's next report would come too late, and would mistake
+    /// an empty directory for a lost one.
     pub(super) fn record_copy(&mut self, part: &RestorePart, stamp: Stamp) {
         let Some(copy) = part.copy.as_deref().cloned() else { return };
         let volume = self.volumes.get(copy.id).cloned().unwrap_or_else(|| Volume {

@@ -107,7 +107,7 @@ impl ClusterState {
         Ok(())
     }
 
-    /// The survey carries the caches.
+    /// Starts a new survey, which sends the list of caches to the nodes.
     fn resurvey(&mut self, stamp: Stamp) {
         if self.volumes.is_tracked() {
             self.start_survey(stamp);

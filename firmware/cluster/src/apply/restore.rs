@@ -11,7 +11,7 @@ use crate::{
 
 /// Leaves room for all later entries.
 const VERSION_MAX: Version = Version(1 << 52);
-/// How many objects a refusal names.
+/// The maximum number of objects that a rejection lists.
 const OBJECTS_NAMED: usize = 5;
 
 impl ClusterState {
@@ -200,7 +200,7 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Subnets that overlap the new LAN are allocated again, or refused if a person chose them.
+    /// Subnets that overlap the new LAN are allocated again, or refused if a user chose them.
     fn install_network(&mut self, network: Network, stamp: Stamp) -> Result<(), Rejection> {
         self.create_network(network.id, &network.spec, stamp).map_err(|error| {
             Rejection::invalid(format!("network {}", network.spec.name), error.to_string())

@@ -45,7 +45,7 @@ impl ClusterState {
         else {
             return Ok(operation.phase);
         };
-        // The owner's change may have been committed after the leader chose this step.
+        // The administrator's change may have been committed after the leader chose this step.
         if self.is_stack_changed_since(&rollback.stack, rollback.watched) {
             add_error(errors, "the stack was changed before it converged, and that change is kept");
             return Ok(Phase::Finished);

@@ -195,7 +195,7 @@ impl ClusterState {
         Ok(Applied::Done)
     }
 
-    /// Makes a change to a task that exists, and stamps it.
+    /// Changes an existing task and updates its version.
     pub(super) fn change_task(&mut self, id: TaskId, stamp: Stamp, change: impl FnOnce(&mut Task)) {
         let Some(task) = self.task(id) else { return };
         let mut task = task.clone();

@@ -245,7 +245,7 @@ impl ClusterState {
     }
 }
 
-/// Takes the way out of the current phase that loses no write.
+/// Fails the update, leaving the current phase in a way that loses no write.
 fn fail(operation: &mut Operation, reason: &str) {
     let Operation { work: Work::Update(update), phase, error, id, .. } = operation else { return };
     let reason = limits::bounded(reason).to_owned();

@@ -36,7 +36,7 @@ impl ClusterState {
         Ok(if self.volumes == before { Applied::Unchanged } else { Applied::Done })
     }
 
-    /// Forgets the volumes of a departed node that no service could miss.
+    /// Forgets the volumes of a departed node that no service needs.
     pub(super) fn forget_spare_volumes(&mut self, node: NodeId) {
         let is_spare = |it: &&Volume| {
             it.replication.is_none()
@@ -59,7 +59,7 @@ impl ClusterState {
         }
     }
 
-    /// An idle volume whose data is within reach.
+    /// An idle volume whose data is available.
     pub(super) fn available_volume(&self, id: VolumeId) -> Result<&Volume, Rejection> {
         let volume = self.idle_volume(id)?;
         if !volume.is_usable() || self.volume_outage(volume).is_some() {

@@ -29,7 +29,7 @@ pub struct BackupName {
     pub taken_at: Timestamp,
     /// The volume; `None` for a legacy file, which any volume of that name may have written.
     pub volume: Option<VolumeId>,
-    /// Orders one volume's backups in one directory, whatever the clocks say.
+    /// Orders one volume's backups in one directory, independently of the clocks.
     pub sequence: u64,
     /// What the file contains.
     pub kind: BackupKind,

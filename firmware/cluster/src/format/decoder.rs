@@ -1,4 +1,4 @@
-//! Reads values.
+//! The deserializer.
 
 use serde::de::{self, DeserializeSeed, Visitor, value::U32Deserializer};
 
@@ -7,7 +7,7 @@ use super::FormatError;
 /// The maximum nesting depth.
 const DEPTH: u8 = 64;
 
-/// Reads values, one after the other.
+/// Decodes consecutive values.
 #[derive(Debug)]
 pub(super) struct Decoder<'a> {
     rest: &'a [u8],
@@ -131,7 +131,7 @@ impl<'a> Decoder<'a> {
         found.map(|(_, count)| Some(*count)).ok_or_else(|| FormatError::Newer(name.to_owned()))
     }
 
-    /// A struct of which this firmware knows `known` fields.
+    /// Decodes a struct for which this firmware supports `known` fields.
     fn fields<V: Visitor<'a>>(
         &mut self,
         name: &str,
@@ -239,7 +239,7 @@ impl<'a> de::SeqAccess<'a> for Fields<'_, 'a> {
     }
 }
 
-/// A variant of an enum of which this firmware knows `known`.
+/// Decodes an enum for which this firmware supports `known` variants.
 struct Choice<'d, 'a> {
     decoder: &'d mut Decoder<'a>,
     name: &'static str,

@@ -1,4 +1,4 @@
-//! Writes values.
+//! The serializer.
 
 use serde::{Serialize, ser};
 
@@ -7,7 +7,7 @@ use super::{
     vocabulary::{Name, Used},
 };
 
-/// Writes values, one after the other.
+/// Encodes consecutive values.
 #[derive(Debug, Default)]
 pub(super) struct Encoder {
     /// The output.
@@ -53,7 +53,7 @@ fn low_bits(value: u128) -> u8 {
     value.to_le_bytes()[0] & 0x7f
 }
 
-/// Small numbers have few bytes, whatever their sign.
+/// Zigzag encoding, which keeps small numbers short regardless of their sign.
 const fn zigzag(value: i128) -> u128 {
     ((value << 1) ^ (value >> 127)).cast_unsigned()
 }
@@ -79,7 +79,8 @@ impl Fields<'_> {
         let begin = self.encoder.bytes.len();
         value.serialize(&mut *self.encoder)?;
         self.seen += 1;
-        // A value is zero if its bytes are: every type reads zeros as its zero.
+        // A value is zero if all its bytes are, because every type decodes zero bytes as its zero
+        // value.
         if self.encoder.bytes[begin..].iter().any(|byte| *byte != 0) {
             (self.end, self.last, self.count) = (self.encoder.bytes.len(), name, self.seen);
         }
@@ -126,7 +127,7 @@ macro_rules! fields {
 
 fields!(SerializeStruct, SerializeStructVariant);
 
-/// Lists and the like: one value after the other.
+/// Implements serialization for sequence types by concatenating their elements.
 macro_rules! elements {
     ($($kind:ident :: $method:ident),*) => {$(
         impl ser::$kind for &mut Encoder {
@@ -205,7 +206,7 @@ impl<'a> ser::Serializer for &'a mut Encoder {
         serialize_char: char => |value| u32::from(value).into(),
     }
 
-    /// One byte as it is: digests and keys are made of them.
+    /// Writes a raw byte instead of a varint, because digests and keys consist of bytes.
     fn serialize_u8(self, value: u8) -> Result<(), FormatError> {
         self.bytes.push(value);
         Ok(())

@@ -14,7 +14,7 @@ pub fn survey<T: DeserializeOwned>() -> Vocabulary {
     let mut surveyor = Surveyor::default();
     loop {
         surveyor.has_more = false;
-        T::deserialize(&mut surveyor).expect("plain data can be read from nothing");
+        T::deserialize(&mut surveyor).expect("plain data accepts dummy values");
         if !surveyor.has_more {
             return surveyor.found;
         }

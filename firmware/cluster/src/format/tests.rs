@@ -74,7 +74,7 @@ fn new_lamp() -> new::Lamp {
 fn old_data_decodes_with_new_fields_zeroed() {
     assert_eq!(decode_whole::<new::Lamp>(&encode(&old_lamp())), Ok(new_lamp()));
     let nothing = encode(&old::Lamp::default());
-    assert_eq!(nothing, [0], "what is zero is not written");
+    assert_eq!(nothing, [0], "zero fields are omitted");
     assert_eq!(decode_whole(&nothing), Ok(new::Lamp::default()));
 }
 
@@ -92,7 +92,7 @@ fn new_fields_in_use_are_skipped_or_refused_as_the_reader_chooses() {
         ..new_lamp()
     };
     let bytes = encode(&(wired.clone(), 5_u8));
-    assert_eq!(decode::<(old::Lamp, u8)>(&bytes), Ok((old_lamp(), 5)), "what follows is found");
+    assert_eq!(decode::<(old::Lamp, u8)>(&bytes), Ok((old_lamp(), 5)), "later data is decoded");
     let refused = decode_whole::<(old::Lamp, u8)>(&bytes);
     assert!(matches!(refused, Err(FormatError::Newer(_))), "{refused:?}");
     assert_eq!(decode_whole(&bytes), Ok((wired, 5_u8)));
@@ -133,7 +133,7 @@ fn this_firmware_supports_all_its_commands() {
 
 proptest! {
     #[test]
-    fn every_value_reads_back_as_itself(
+    fn values_round_trip(
         numbers: (u8, u16, u32, u64, u128), signed: (i8, i16, i32, i64, i128), text: String,
         list: Vec<Option<bool>>, map: BTreeMap<u16, (String, char)>, float: f64,
     ) {

@@ -1,10 +1,11 @@
-//! A set of pairs that keeps a key once for all of its values.
+//! A multimap that stores each key only once.
 
 use std::{ops::RangeInclusive, sync::Arc};
 
 use imbl::OrdMap;
 
-/// A sorted list of values for each key that has any. A clone shares all of it; a change copies one list.
+/// A sorted, non-empty list of values per key. Clones share their storage, and a change copies only
+/// one list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Buckets<K: Ord, V: Eq>(OrdMap<K, Arc<Vec<V>>>);
 
@@ -31,7 +32,7 @@ impl<K: Ord + Copy, V: Ord + Copy> Buckets<K, V> {
         if let Err(place) = values.binary_search(&value) {
             let values = Arc::make_mut(values);
             if values.len() == values.capacity() {
-                // A list that doubles would be a quarter empty.
+                // Doubling the capacity would leave a quarter of it unused on average.
                 values.reserve_exact(values.len() / 16 + 1);
             }
             values.insert(place, value);
@@ -47,7 +48,7 @@ impl<K: Ord + Copy, V: Ord + Copy> Buckets<K, V> {
         }
     }
 
-    /// Puts some pairs in the place of others.
+    /// Replaces one set of pairs with another.
     pub(super) fn replace(
         &mut self,
         before: impl Iterator<Item = (K, V)> + Clone,
@@ -68,7 +69,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn buckets_hold_what_a_set_holds_and_a_clone_stays_as_it_was(edits: Vec<(u8, u8, bool)>) {
+        fn buckets_match_a_set_and_clones_are_independent(edits: Vec<(u8, u8, bool)>) {
             let (mut buckets, mut set) = (Buckets::default(), BTreeSet::new());
             for (key, value, is_put) in edits {
                 let (pair, old, was) = ((key % 3, value % 8), buckets.clone(), set.clone());

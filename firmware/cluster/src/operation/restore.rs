@@ -1,4 +1,4 @@
-//! What a restore writes, where it reads it from, and how far each volume is.
+//! The destinations, sources and per-volume progress of a restore.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -43,21 +43,22 @@ pub struct Update {
     pub checkpoint: OperationId,
     /// The volumes, with directories before the paths inside them.
     pub parts: Vec<RestorePart>,
-    /// What the old version passed; `None` until the images are pulled.
+    /// The checks that the old version passed; `None` until the images are pulled.
     pub baseline: Option<Baseline>,
     /// How long the new version must pass.
     pub monitor: Duration,
     /// How long it may fail while it does no work.
     pub idle_timeout: Duration,
-    /// Why a rollback may discard writes, and so needs the owner's consent.
+    /// Why a rollback may discard writes, and so needs the administrator's consent.
     pub risk: Option<String>,
-    /// Why the owner is asked to accept the new version or roll it back.
+    /// Why the administrator is asked to accept the new version or roll it back.
     pub question: Option<String>,
-    /// Whether the owner has requested the rollback.
+    /// Whether the administrator has requested the rollback.
     pub has_consent: bool,
     /// When the checkpoint was completed.
     pub taken_at: Timestamp,
-    /// When the nodes delete the checkpoint, or the files of a failed trial; `None` for at once.
+    /// When the nodes delete the checkpoint, or the files of a failed trial; `None` means
+    /// immediately.
     pub kept_until: Option<Timestamp>,
 }
 

@@ -7,7 +7,7 @@ use crate::{
     sample::{at, every_command, full_state, service_id},
 };
 
-/// The bytes of a file like `entry.hex`.
+/// Decodes a hex fixture such as `entry.hex`.
 fn frozen(text: &str) -> Vec<u8> {
     let digits: Vec<u32> = text.chars().filter_map(|digit| digit.to_digit(16)).collect();
     digits.chunks(2).map(|pair| u8::try_from(pair[0] * 16 + pair[1]).unwrap()).collect()
@@ -23,7 +23,11 @@ fn hex(bytes: &[u8]) -> String {
 fn frozen_snapshots_stay_readable() {
     let bytes = frozen(include_str!("state.hex"));
     let now = encode(&full_state());
-    assert!(decode(&bytes).is_ok_and(|state| state == full_state()), "now it is {}", hex(&now));
+    assert!(
+        decode(&bytes).is_ok_and(|state| state == full_state()),
+        "the encoding is now {}",
+        hex(&now)
+    );
 }
 
 #[test]
@@ -44,12 +48,16 @@ fn frozen_entries_stay_readable() {
     ] {
         let entry = Entry { at: at(1_234_567), commands };
         let now = format::encode(&entry);
-        assert!(format::decode_whole(&frozen(text)) == Ok(entry), "now it is {}", hex(&now));
+        assert!(
+            format::decode_whole(&frozen(text)) == Ok(entry),
+            "the encoding is now {}",
+            hex(&now)
+        );
     }
 }
 
 #[test]
-fn every_command_reads_back_as_itself_and_has_kept_its_number() {
+fn commands_round_trip_and_keep_their_variant_index() {
     for (number, command) in every_command().into_iter().enumerate() {
         let bytes = format::encode(&command);
         assert_eq!(usize::from(bytes[0]), number, "{command:?}");
@@ -78,7 +86,7 @@ fn decoded_tasks_share_their_service_spec() {
 }
 
 #[test]
-fn a_cut_off_snapshot_is_refused_at_every_length() {
+fn a_truncated_snapshot_is_rejected_at_every_length() {
     let bytes = encode(&full_state());
     for length in 0..bytes.len() {
         let refused = decode(&bytes[..length]);

@@ -1,4 +1,4 @@
-//! A task as a snapshot has it: with the fields of its origin among its own.
+//! The snapshot form of a task, with its origin's fields inlined.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,7 +9,7 @@ use crate::{
     TaskSpec, TaskStatus, Timestamp, Version, task::words,
 };
 
-/// The origin that was read last, for each service and entry.
+/// The most recently decoded origin for each service and entry.
 pub(crate) type Origins = BTreeMap<(ServiceId, Version), Option<Arc<Origin>>>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub(crate) struct WrittenTask {
 }
 
 impl WrittenTask {
-    /// A task with another specification in the place of its own.
+    /// Converts a task, substituting the given spec for its own.
     pub(crate) fn of(task: &Task, spec: Arc<TaskSpec>) -> Self {
         Self {
             id: task.id,

@@ -66,7 +66,7 @@ fn image_name(name: &str) -> Result<(), Rejection> {
     }
 }
 
-/// `CAP_` and the name, or `ALL`; with or without the prefix, as Docker takes it.
+/// Accepts `ALL` or a capability name. As in Docker, the `CAP_` prefix is optional.
 fn is_capability(name: &str) -> bool {
     let name = name.strip_prefix("CAP_").unwrap_or(name);
     !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_')

@@ -16,7 +16,7 @@ pub fn document_spec(spec: &DocumentSpec) -> Result<(), Rejection> {
         || !is_outer(bytes.last())
         || !bytes.iter().all(|byte| is_inner(*byte))
     {
-        // Docker's words.
+        // The message matches Docker's.
         return Err(Rejection::invalid(
             "name",
             "only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be \
@@ -32,7 +32,7 @@ pub fn document_spec(spec: &DocumentSpec) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Checks the documents that a container gets.
+/// Checks a container's secret and config mounts.
 pub(super) fn files(files: &[DocumentFile]) -> Result<(), Rejection> {
     list("secrets and configs", files.len(), limits::LIST)?;
     let mut paths = BTreeSet::new();

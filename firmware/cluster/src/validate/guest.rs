@@ -6,7 +6,7 @@ use crate::{Guest, Rejection, limits};
 /// The maximum length of a container's DNS name, enough for any query.
 const NAME_BYTES: usize = 255;
 
-/// Checks a guest.
+/// Checks a standalone container's network attachments.
 pub fn guest(guest: &Guest) -> Result<(), Rejection> {
     at_most("container ID", &guest.container, limits::NAME_BYTES + 1)?;
     if guest.places.is_empty() {

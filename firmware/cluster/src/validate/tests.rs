@@ -30,7 +30,7 @@ fn valid_specs_are_accepted() {
 }
 
 #[test]
-fn names_are_a_part_of_a_host_name() {
+fn names_must_be_valid_in_a_host_name() {
     for good in ["a", "web", "Web-1_x", &"a".repeat(limits::NAME_BYTES)] {
         assert_eq!(name("name", good), Ok(()), "{good}");
     }
@@ -98,7 +98,7 @@ fn reserved_ports_cannot_be_published() {
     assert_eq!(
         error(|spec| spec.endpoint.ports = vec![port(7_443, 443), port(0, 1)]),
         "invalid target port: must be between 1 and 65535",
-        "in its container a service has all ports"
+        "any container port is allowed"
     );
 }
 
@@ -147,7 +147,7 @@ fn images_have_a_name() {
 }
 
 #[test]
-fn mounts_are_absolute_go_nowhere_else_and_do_not_overlap() {
+fn relative_escaping_and_overlapping_mounts_are_rejected() {
     let bind = |source: &str, target: &str| Mount {
         kind: MountKind::Bind { source: source.to_owned(), propagation: Propagation::Private },
         target: target.to_owned(),
@@ -180,7 +180,7 @@ fn mounts_are_absolute_go_nowhere_else_and_do_not_overlap() {
 }
 
 #[test]
-fn nothing_holds_a_nul() {
+fn nul_bytes_are_rejected() {
     for change in [
         (|task| task.container.arguments.push("a\0b".to_owned())) as fn(&mut TaskSpec),
         |task| task.container.environment.push("A=\0".to_owned()),
@@ -210,7 +210,7 @@ fn invalid_container_fields_are_rejected() {
 }
 
 #[test]
-fn lists_texts_and_the_whole_are_limited() {
+fn list_string_and_spec_sizes_are_limited() {
     let refused: [fn(&mut TaskSpec); 3] = [
         |task| task.container.arguments = vec![String::new(); limits::LIST + 1],
         |task| task.container.directory = "x".repeat(limits::TEXT_BYTES + 1),

@@ -1,15 +1,15 @@
-//! Lengths and counts.
+//! Validation of lengths and counts.
 
 use std::time::Duration;
 
 use crate::{Labels, Rejection, limits};
 
-/// Checks a text of a specification.
+/// Checks a string in a spec.
 pub(super) fn text(field: &str, value: &str) -> Result<(), Rejection> {
     at_most(field, value, limits::TEXT_BYTES)
 }
 
-/// Checks a text that may have so many bytes. Nothing that reaches a kernel call may hold a NUL.
+/// Checks a string's length. Rejects NUL bytes, which system calls cannot accept.
 pub(super) fn at_most(field: &str, value: &str, limit: usize) -> Result<(), Rejection> {
     if value.len() > limit {
         return Err(Rejection::over(format!("bytes in the {field}"), limit));
@@ -20,7 +20,7 @@ pub(super) fn at_most(field: &str, value: &str, limit: usize) -> Result<(), Reje
     Ok(())
 }
 
-/// Checks how many there are in a list.
+/// Checks the length of a list.
 pub(super) fn list(field: &str, length: usize, limit: usize) -> Result<(), Rejection> {
     if length > limit {
         return Err(Rejection::over(field, limit));
@@ -28,7 +28,7 @@ pub(super) fn list(field: &str, length: usize, limit: usize) -> Result<(), Rejec
     Ok(())
 }
 
-/// Checks labels, or whatever else is names and values.
+/// Checks labels or any other key-value map.
 pub(super) fn labels(field: &str, labels: &Labels) -> Result<(), Rejection> {
     list(field, labels.len(), limits::LABELS)?;
     for (key, value) in labels {
@@ -41,7 +41,7 @@ pub(super) fn labels(field: &str, labels: &Labels) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Checks a length of time.
+/// Checks a duration.
 pub(super) fn duration(field: &str, duration: Duration) -> Result<(), Rejection> {
     if duration.as_secs() > limits::SECONDS {
         return Err(Rejection::invalid(field, "must not exceed one year"));
@@ -49,7 +49,7 @@ pub(super) fn duration(field: &str, duration: Duration) -> Result<(), Rejection>
     Ok(())
 }
 
-/// Checks a length of time that need not be given.
+/// Checks an optional duration.
 pub(super) fn optional_duration(field: &str, value: Option<Duration>) -> Result<(), Rejection> {
     value.map_or(Ok(()), |value| duration(field, value))
 }

@@ -66,12 +66,12 @@ impl Volumes {
         self.answers.get(&node) == Some(&self.survey.version)
     }
 
-    /// All volumes, by id.
+    /// All volumes, by ID.
     pub const fn all(&self) -> &Objects<VolumeId, Volume> {
         &self.objects
     }
 
-    /// A volume by id.
+    /// A volume by ID.
     pub fn get(&self, id: VolumeId) -> Option<&Volume> {
         self.objects.get(&id).map(Arc::as_ref)
     }
@@ -96,13 +96,13 @@ impl Volumes {
         ids_on(&self.by_node, node).filter_map(|id| self.get(id))
     }
 
-    /// The volume that a name means on a node.
+    /// The volume that a name resolves to on a node.
     pub fn local(&self, name: &str, node: NodeId) -> Option<&Volume> {
         let here = ids_on(&self.names.get(name)?.copies, node).filter_map(|id| self.get(id));
         here.max_by_key(|volume| (volume.state == VolumeState::Ready, volume.is_new()))
     }
 
-    /// The volume that a name means for a slot.
+    /// The volume that a name resolves to for a slot.
     pub fn bound(&self, name: &str, service: &str, slot: Slot) -> Option<&Volume> {
         self.get(*self.names.get(name)?.bindings.get(service)?.get(&slot)?)
     }
@@ -130,7 +130,7 @@ impl Volumes {
         volumes.filter_map(|volume| Some((volume.path()?, volume)))
     }
 
-    /// The replicated volume that a name means on every node.
+    /// The replicated volume that a name resolves to on every node.
     pub fn replicated_named(&self, name: &str) -> Option<&Volume> {
         self.replicated().map(|(it, _)| it).find(|it| it.copy.name == name && !it.is_superseded)
     }
@@ -176,8 +176,8 @@ impl Volumes {
             .collect()
     }
 
-    /// Binds a slot to the volume that `source` means on a node, which is new if there is none.
-    /// The scheduler calls this on a clone, to see the effect of its earlier placements.
+    /// Binds a slot to the volume that `source` resolves to on a node, which is new if there is
+    /// none. The scheduler calls this on a clone, to see the effect of its earlier placements.
     pub fn bind(
         &mut self,
         source: &DataSource<'_>,

@@ -21,14 +21,14 @@ pub enum VolumeCommand {
         /// The version that this was planned against; 0 means any.
         version: Version,
     },
-    /// Switches services to a volume from others of the same name. Requires a person's request.
+    /// Switches services to a volume from others of the same name. Requires a user's request.
     Use {
         /// The volume to use.
         id: VolumeId,
         /// The volume to leave. `None` means all but those of replicas that keep their own copy.
         replaces: Option<VolumeId>,
     },
-    /// Lets the users of a volume start without it. Requires a person's request.
+    /// Lets the users of a volume start without it. Requires a user's request.
     Discard {
         /// The volume.
         id: VolumeId,

@@ -1,6 +1,6 @@
 //! Volumes that stand for a path, so that the bind mounts in Compose files need no change.
 //!
-//! The volume's labels say so. They follow it through backups, restores and moves.
+//! The path is stored in the volume's labels, which follow it through backups, restores and moves.
 
 use std::sync::Arc;
 
@@ -159,7 +159,7 @@ impl ClusterState {
         if let Some((path, volume)) = standing.find(|(path, _)| is_within(path, root)) {
             return Some(format!("it contains {path}, which is in volume {}", volume.copy.name));
         }
-        // One that an earlier attempt left empty is used again.
+        // A volume that an earlier attempt left empty is used again.
         if self.volumes.named(&name).any(|it| it.node != node || it.awaited_path() != Some(root)) {
             return Some(format!("a volume {name} exists: remove it if it is not needed"));
         }

@@ -49,11 +49,11 @@ pub struct Replication {
     pub nominee: Option<NodeId>,
     /// A planned change of primary.
     pub handover: Option<Handover>,
-    /// The node whose copy a person chose although it may be stale, until it has mounted it.
+    /// The node whose copy a user chose although it may be stale, until it has mounted it.
     pub forced: Option<NodeId>,
     /// Whether this record may be outdated, because the cluster was recovered without a quorum.
     pub needs_consent: bool,
-    /// The node that a person wants to become the primary.
+    /// The node that a user wants to become the primary.
     pub move_to: Option<NodeId>,
     /// `None` until the first verification, which needs [`crate::Feature::Verification`]. Only then
     /// are `fallback` and the steps after `Verify` used.
@@ -102,7 +102,7 @@ pub struct Replica {
     pub hostname: String,
     /// The random id of the image; `None` until the node has created it.
     pub id: Option<CopyId>,
-    /// The volume size that the image has room for.
+    /// The volume size that the image has space for.
     pub size: u64,
     /// Whether it has every acknowledged write.
     pub is_in_sync: bool,

@@ -1,4 +1,4 @@
-//! Which mounts of a task hold node-local data, and the names that this data goes by.
+//! Which mounts of a task hold node-local data, and the names that identify this data.
 
 use crate::{Labels, Mount, MountKind, NodeId, ServiceId, Slot, TaskSpec};
 

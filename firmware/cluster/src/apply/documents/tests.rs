@@ -21,7 +21,7 @@ fn update(state: &mut ClusterState, id: u128, spec: DocumentSpec) -> Outcome {
     apply_one(state, 3_000, Command::UpdateDocument { id, version, spec: Box::new(spec) })
 }
 
-/// The service 8, `db`, with the secret 1.
+/// Service 8, `db`, which uses secret 1.
 fn user(state: &ClusterState) -> ServiceSpec {
     let document = &state.documents()[&document_id(1)];
     let mut spec = spec("db");
@@ -117,7 +117,7 @@ fn secrets_and_their_references_survive_a_snapshot() {
 }
 
 #[test]
-fn labels_change_without_a_roll_out_and_names_do_not_change() {
+fn label_changes_start_no_rollout_and_names_are_immutable() {
     let mut state = with_user();
     let before = state.service(service_id(8)).cloned();
     let mut labelled = document(DocumentKind::Secret, "password", b"old");

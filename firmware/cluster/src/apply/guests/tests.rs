@@ -52,7 +52,7 @@ fn addresses(state: &ClusterState, number: u128) -> Vec<Address> {
 }
 
 #[test]
-fn guest_addresses_are_reserved_until_removal() {
+fn container_addresses_are_reserved_until_removal() {
     let mut state = open();
     assert_eq!(put(&mut state, guest(1, 1, &[])), Ok(Applied::Done));
     assert_eq!(put(&mut state, guest(1, 1, &[])), Ok(Applied::Unchanged));
@@ -66,12 +66,12 @@ fn guest_addresses_are_reserved_until_removal() {
     assert_eq!(apply_one(&mut state, 2_000, remove.clone()), Ok(Applied::Done));
     assert_eq!(apply_one(&mut state, 2_000, remove), Ok(Applied::Unchanged));
     assert_eq!(put(&mut state, guest(3, 1, &[address(5)])), Ok(Applied::Done));
-    assert!(put(&mut state, guest(4, 1, &[address(1)])).is_err(), "that is the gateway's");
+    assert!(put(&mut state, guest(4, 1, &[address(1)])).is_err(), "the gateway's address");
 }
 
 #[test]
-fn only_attachable_networks_accept_guests() {
-    let refused = put(&mut open(), guest(1, 2, &[])).expect_err("it is for services");
+fn only_attachable_networks_accept_containers() {
+    let refused = put(&mut open(), guest(1, 2, &[])).expect_err("not attachable");
     assert_eq!(
         refused.to_string(),
         "Could not attach to network n2: rpc error: code = PermissionDenied desc = network n2 not \
@@ -80,9 +80,9 @@ fn only_attachable_networks_accept_guests() {
 }
 
 #[test]
-fn an_updated_guest_keeps_its_valid_addresses() {
+fn an_updated_container_keeps_its_valid_addresses() {
     let mut state = open();
-    put(&mut state, guest(1, 1, &[])).expect("it is taken up");
+    put(&mut state, guest(1, 1, &[])).expect("it is accepted");
     settle(&mut state, 1, &[address(5)]).expect("it is free");
     let mut renamed = guest(1, 1, &[]);
     renamed.places[0].names.push("db".to_owned());
@@ -91,11 +91,11 @@ fn an_updated_guest_keeps_its_valid_addresses() {
     put(&mut state, guest(1, 1, &[address(9)])).expect("it is free");
     assert_eq!(addresses(&state, 1), [address(9)]);
     let elsewhere = Guest { node: node_id(1), ..guest(1, 1, &[]) };
-    assert!(put(&mut state, elsewhere).is_err(), "a run is on one board");
+    assert!(put(&mut state, elsewhere).is_err(), "a run belongs to one node");
 }
 
 #[test]
-fn guests_on_live_nodes_block_network_removal() {
+fn containers_on_live_nodes_block_network_removal() {
     let mut state = open();
     put(&mut state, guest(1, 1, &[address(5)])).expect("it is free");
     let remove = Command::RemoveNetwork { id: network_id(1) };
@@ -107,13 +107,13 @@ fn guests_on_live_nodes_block_network_removal() {
 }
 
 #[test]
-fn removing_a_node_removes_its_guests() {
+fn removing_a_node_removes_its_containers() {
     let mut state = open();
     put(&mut state, guest(1, 1, &[address(5)])).expect("it is free");
     let remove = Command::RemoveNode { id: node_id(2), is_forced: true };
     apply_one(&mut state, 2_000, remove).expect("it is removed");
     assert!(state.guests().is_empty() && !state.is_taken(&address(5)));
-    assert!(put(&mut state, guest(1, 1, &[])).is_err(), "nobody speaks for it any more");
+    assert!(put(&mut state, guest(1, 1, &[])).is_err(), "its node was removed");
 }
 
 fn judge(state: &mut ClusterState, id: NodeId, verdict: NodeState) {
@@ -123,10 +123,10 @@ fn judge(state: &mut ClusterState, id: NodeId, verdict: NodeState) {
 }
 
 #[test]
-fn a_snapshot_preserves_guests_and_addresses() {
+fn a_snapshot_preserves_containers_and_addresses() {
     let mut state = open();
     put(&mut state, guest(1, 1, &[address(5)])).expect("it is free");
-    let again = crate::snapshot::decode(&crate::snapshot::encode(&state)).expect("it is whole");
+    let again = crate::snapshot::decode(&crate::snapshot::encode(&state)).expect("it decodes");
     assert_eq!(again, state);
     assert!(again.is_taken(&address(5)));
 }

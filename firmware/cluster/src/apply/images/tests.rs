@@ -22,7 +22,7 @@ fn a_report_replaces_the_previous_one() {
     assert_eq!((holders(&state, 1), holders(&state, 2)), (vec![2], vec![1]));
     assert_eq!(report(&mut state, 1, vec![image(2, "b", 1)]), Ok(Applied::Unchanged));
     report(&mut state, 2, vec![]).unwrap();
-    assert_eq!(state.images().len(), 1, "what nobody holds is forgotten");
+    assert_eq!(state.images().len(), 1, "an image without holders is removed");
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn a_name_resolves_to_the_last_tagged_image() {
     let meant = |state: &ClusterState| state.image_by_name("web").unwrap().digest.as_bytes()[0];
     assert_eq!(meant(&state), 2);
     report(&mut state, 2, vec![image(1, "web", 0), image(2, "web", 200)]).unwrap();
-    assert_eq!(meant(&state), 2, "fetching an older image does not name it anew");
+    assert_eq!(meant(&state), 2, "fetching an older image does not retag it");
     report(&mut state, 1, vec![image(1, "web", 300)]).unwrap();
     assert_eq!(meant(&state), 1, "loading it again does");
 }

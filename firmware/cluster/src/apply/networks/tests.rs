@@ -32,7 +32,7 @@ fn address(last: u8) -> Address {
     Address { network: network_id(1), ip: IpAddr::from([10, 1, 0, last]) }
 }
 
-/// The sample cluster, with the network 1, `back`, of 10.1.0.0/24.
+/// The sample cluster with network 1, `back` (10.1.0.0/24).
 fn networked() -> ClusterState {
     let mut state = founded();
     create(&mut state, 1, network("back", &[])).unwrap();
@@ -40,7 +40,7 @@ fn networked() -> ClusterState {
     state
 }
 
-/// A task of the service 7 on the node 1, with addresses.
+/// A task of service 7 on node 1, with the given addresses.
 fn with_addresses(number: u128, slot: u32, addresses: &[Address]) -> Command {
     match new_task(number, 7, slot, Some(1)) {
         Command::CreateTask(mut new) => {
@@ -96,7 +96,7 @@ fn a_subnet_overlap_error_names_the_other_network() {
 }
 
 #[test]
-fn a_network_in_use_stays_and_names_its_users() {
+fn removing_a_used_network_fails_and_lists_its_users() {
     let mut state = networked();
     let mut named = spec("db");
     let attachment = NetworkAttachment { target: "back".to_owned(), aliases: Vec::new() };
@@ -126,7 +126,7 @@ fn a_service_on_an_unknown_network_is_rejected() {
 }
 
 #[test]
-fn another_ingress_network_takes_the_place_of_an_unused_one() {
+fn a_new_ingress_network_replaces_an_unused_one() {
     let mut state = founded();
     let ingress = |name| NetworkSpec { is_ingress: true, ..network(name, &[]) };
     create(&mut state, 1, ingress("ingress")).unwrap();
@@ -173,7 +173,10 @@ fn a_lan_range_must_exclude_node_addresses() {
     create(&mut state, 1, home(Some("192.168.1.192/27"))).unwrap();
     set_subnet(&mut state, 1, "192.168.1.0/24").unwrap();
     let mesh = create(&mut state, 2, network("mesh", &["192.168.1.0/25"]));
-    assert!(matches!(mesh, Err(Rejection::SubnetTaken { .. })), "the mesh keeps off the home");
+    assert!(
+        matches!(mesh, Err(Rejection::SubnetTaken { .. })),
+        "an overlay must not overlap the LAN"
+    );
     for subnets in [&[][..], &["fd00::/64"]] {
         let spec = NetworkSpec { driver: NetworkDriver::Ipvlan, ..network("other", subnets) };
         let error = create(&mut state, 3, spec).unwrap_err().to_string();

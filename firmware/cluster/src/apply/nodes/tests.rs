@@ -28,13 +28,13 @@ fn readmitting_a_member_only_updates_its_description() {
     assert_eq!(apply_one(&mut state, 2_000, admit(again.clone())), Ok(Applied::Done));
     let node = state.node(node_id(2)).unwrap();
     assert_eq!(node.description.hostname, "renamed");
-    assert_eq!(node.spec.role, None, "what people want is not the board's to say");
+    assert_eq!(node.spec.role, None, "readmission must not change the spec");
     assert_eq!(node.created_at, at(1_000));
     assert_eq!(apply_one(&mut state, 2_000, admit(again)), Ok(Applied::Unchanged));
 }
 
 #[test]
-fn two_boards_with_the_same_identity_are_told_apart_by_their_keys() {
+fn nodes_with_the_same_id_are_distinguished_by_key() {
     let mut state = founded();
     let mut impostor = admission(2);
     impostor.key = Digest::from_bytes([99; 32]);
@@ -55,7 +55,7 @@ fn the_node_count_is_limited() {
 }
 
 #[test]
-fn a_change_made_for_an_older_version_is_refused() {
+fn a_stale_node_update_is_rejected() {
     let mut state = founded();
     let update = |version| Command::UpdateNode {
         id: node_id(2),
@@ -168,7 +168,7 @@ fn only_the_latest_removed_nodes_are_remembered() {
 }
 
 #[test]
-fn a_manager_is_not_removed_if_the_quorum_goes_with_it() {
+fn a_manager_is_not_removed_if_that_loses_quorum() {
     let mut state = founded();
     apply_one(&mut state, 2_000, Command::AdmitNode(Box::new(admission(3)))).unwrap();
     let error = remove(&mut state, 1, true).unwrap_err();
@@ -183,7 +183,7 @@ fn a_manager_is_not_removed_if_the_quorum_goes_with_it() {
     }
     set_state(&mut state, 3, NodeState::Down).unwrap();
     assert!(matches!(remove(&mut state, 2, true), Err(Rejection::WouldLoseQuorum { .. })));
-    assert_eq!(remove(&mut state, 3, false), Ok(Applied::Done), "it did not count any more");
+    assert_eq!(remove(&mut state, 3, false), Ok(Applied::Done), "it was already down");
 }
 
 /// The two remaining managers could never regain quorum.

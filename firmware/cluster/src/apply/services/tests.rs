@@ -115,7 +115,7 @@ fn a_task_spec_change_starts_a_rollout_but_scaling_does_not() {
 }
 
 #[test]
-fn an_update_that_changes_nothing_leaves_everything_as_it_is() {
+fn an_identical_update_changes_nothing() {
     let mut state = founded();
     let before = state.service(service_id(7)).unwrap().clone();
     assert_eq!(update(&mut state, 1, spec("web")), Ok(Applied::Unchanged));
@@ -171,7 +171,7 @@ fn rolling_back_a_scale_change_completes_immediately() {
 }
 
 #[test]
-fn long_messages_are_cut_between_characters() {
+fn long_messages_are_truncated_at_a_character_boundary() {
     let mut state = founded();
     let message = "é".repeat(limits::MESSAGE_BYTES);
     update(&mut state, 0, forced(1)).unwrap();

@@ -62,7 +62,7 @@ fn a_stale_plan_does_not_fill_a_refilled_slot() {
 }
 
 #[test]
-fn a_slot_has_to_be_one_of_the_service() {
+fn a_slot_must_be_valid_for_its_service() {
     let mut state = founded();
     for slot in [0, limits::REPLICAS + 1] {
         assert!(apply_one(&mut state, 2_000, new_task(1, 7, slot, None)).is_err());
@@ -129,7 +129,7 @@ fn reservations_respect_capacity_and_are_released() {
 }
 
 #[test]
-fn a_state_only_goes_forward_and_ends_once() {
+fn a_state_only_advances_and_a_terminal_one_is_final() {
     let mut state = with_task();
     report(&mut state, 3_000, 2, TaskState::Running, 2_500).unwrap();
     assert_eq!(report(&mut state, 3_100, 2, TaskState::Starting, 3_100), Ok(Applied::Unchanged));

@@ -47,7 +47,7 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Whether a volume's directory on a node says nothing about its data.
+    /// Whether a volume's directory on a node does not reflect its data.
     fn has_image(&self, node: NodeId, id: VolumeId) -> bool {
         self.volumes.get(id).is_some_and(|it| it.replication.is_some())
             || self.volumes.survey.is_retiring(node, id)

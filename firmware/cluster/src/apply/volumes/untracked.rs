@@ -119,7 +119,11 @@ mod tests {
         assert_eq!(place(&state), Some(node_id(1)));
         assert_eq!(state.task(task_id(1)).unwrap().desired, DesiredState::Shutdown);
         let version = state.version();
-        assert_eq!(moved(&mut state, 1, version), Ok(Applied::Unchanged), "nothing is there now");
+        assert_eq!(
+            moved(&mut state, 1, version),
+            Ok(Applied::Unchanged),
+            "the source has no volume"
+        );
         let outcome = apply_one(&mut state, 4_000, new_task(3, 9, 1, Some(2)));
         assert!(outcome.is_err(), "nothing starts where the volume was");
     }

@@ -22,15 +22,15 @@ pub enum ReplicationCommand {
         /// The volume.
         id: VolumeId,
     },
-    /// Lets a copy claim although it may be stale. Requires a person's consent to the loss.
+    /// Lets a copy claim although it may be stale. Requires a user's consent to the loss.
     Promote {
         /// The volume.
         id: VolumeId,
         /// The node that has the copy.
         node: NodeId,
     },
-    /// Stops all replicated volumes until a person promotes a copy of each, because committed
-    /// entries may have been lost.
+    /// Stops all replicated volumes until a user promotes a copy of each, because committed entries
+    /// may have been lost.
     RequireConsent,
     /// A node has deleted an image, or never had it.
     Deleted(RetiredCopy),
@@ -65,7 +65,7 @@ pub enum ReplicationStep {
         node: NodeId,
         /// The image.
         copy: CopyId,
-        /// The volume size that it has room for.
+        /// The volume size that it has space for.
         size: u64,
     },
     /// A copy cannot be used. It is no longer in sync, unless it is the last that is.
@@ -106,7 +106,7 @@ pub enum ReplicationStep {
     Differs(Mismatch),
     /// The primary reports the result of a comparison.
     Verified(Option<Mismatch>),
-    /// A person has resolved a mismatch in favour of this node's copy.
+    /// A user has resolved a mismatch in favour of this node's copy.
     Keep(NodeId),
     /// Leader: the kept copy serves the volume, so the other is retired.
     Discard,

@@ -1,7 +1,7 @@
 //! Whether the two copies of a volume hold the same bytes.
 //!
-//! A worn card can return wrong data without an error. Two copies cannot vote, so after a mismatch
-//! neither overwrites the other until a person chooses one.
+//! A worn SD card can return wrong data without an error. Two copies cannot vote, so after a
+//! mismatch neither overwrites the other until a user chooses one.
 
 use serde::{Deserialize, Serialize};
 

@@ -253,7 +253,7 @@ impl Transition<'_> {
         Ok(())
     }
 
-    /// It is given up only while the primary is known to work.
+    /// Retires the second copy, but only while the primary is known to work.
     fn retire_second_copy(&mut self) -> Checked {
         ensure(
             self.next.is_serving()
