@@ -1,7 +1,7 @@
 //! Benchmarks planning on small to very large clusters. `tests/run bench` builds it with the
 //! firmware's profile and compares its output with `tests/benchmarks.toml`.
 
-#![expect(clippy::disallowed_methods, reason = "time and memory are what is measured")]
+#![expect(clippy::disallowed_methods, reason = "the benchmark measures time and memory")]
 
 use std::{
     alloc::{GlobalAlloc, Layout},
@@ -26,7 +26,7 @@ use bramble_planner::{Contact, Heard, Planner};
 #[global_allocator]
 static HEAP: Counting = Counting(AtomicUsize::new(0));
 
-/// The firmware's allocator, and how many bytes are taken from it.
+/// Wraps the firmware's allocator and counts the allocated bytes.
 struct Counting(AtomicUsize);
 
 // SAFETY: every call is forwarded unchanged.
@@ -51,13 +51,13 @@ struct Leader {
     heard: Heard,
     now: Timestamp,
     planner: Planner,
-    /// How long it has planned, in milliseconds.
+    /// The total planning time, in milliseconds.
     planned: f64,
 }
 
 const LARGE: &str = "plan-large";
 
-/// What makes a plain service one of another kind.
+/// Turns a plain service spec into a benchmark variant.
 type Kind = fn(&mut ServiceSpec);
 
 /// Each exercises a different path through the planner.
@@ -147,7 +147,7 @@ impl Leader {
             unlock_key: None,
             former_authorities: Vec::new(),
         };
-        // The usual one has 65,536 addresses.
+        // The default ingress subnet has only 65,536 addresses.
         let subnet = SubnetSpec {
             subnet: "10.0.0.0/14".parse().expect("a subnet"),
             gateway: None,
@@ -172,7 +172,7 @@ impl Leader {
 
     fn apply(&mut self, commands: Vec<Command>) {
         for outcome in self.state.apply(&Entry { at: self.now, commands }) {
-            outcome.expect("it is taken");
+            outcome.expect("it is accepted");
         }
     }
 
@@ -247,7 +247,7 @@ impl Leader {
     fn lose_a_board(&mut self, size: &str) {
         self.heard.contacts.pop_last();
         self.planned = 0.0;
-        assert!(self.step(), "its loss is noticed");
+        assert!(self.step(), "the failure is detected");
         println!("{size}-failover|{:.2}|ms", self.planned);
     }
 }

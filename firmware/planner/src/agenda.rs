@@ -42,7 +42,8 @@ impl Agenda {
         }
     }
 
-    /// A service changed; whether it took or freed anything that the tasks of others could use.
+    /// Records a service change. Returns whether it took or released resources that other services'
+    /// tasks could use.
     pub(crate) fn note_service(&mut self, change: &Change<'_, Service>) -> bool {
         let id = change.object().id;
         self.add(id);
@@ -57,7 +58,7 @@ impl Agenda {
         before != after
     }
 
-    /// A task changed, between two states.
+    /// Records a task change between two states.
     pub(crate) fn note_task(&mut self, change: &Change<'_, Task>, states: [&ClusterState; 2]) {
         let task = change.object();
         let has_slot = |state: &ClusterState| {
@@ -105,7 +106,7 @@ impl Agenda {
         }
     }
 
-    /// Volumes may have changed between two states.
+    /// Records the volume changes between two states.
     pub(crate) fn note_volumes(&mut self, [before, after]: [&ClusterState; 2]) {
         // These depend on the nodes of both copies, so they are always dirty.
         for service in dependents(after) {
@@ -130,7 +131,7 @@ impl Agenda {
         }
     }
 
-    /// The tasks to look at, by service.
+    /// The tasks to plan, grouped by service.
     pub(crate) fn groups<'a>(&self, state: &'a ClusterState) -> Vec<Group<'a>> {
         let groups = self.due.iter().map(|(id, slots)| match self.filled.contains(id) {
             true => Group::of_slots(state, *id, slots),

@@ -23,9 +23,9 @@ const POOLS: [([u8; 4], u8); 4] =
     [([10, 228, 0, 0], 14), ([10, 128, 0, 0], 9), ([10, 0, 0, 0], 8), ([172, 26, 0, 0], 15)];
 /// The default subnet prefix length.
 const PREFIX: u8 = 24;
-/// The same for the ingress network, on which every task has an address.
+/// The prefix length of the ingress network, on which every task has an address.
 const INGRESS_PREFIX: u8 = 16;
-/// The same for IPv6.
+/// The prefix length of IPv6 subnets.
 const IPV6_PREFIX: u8 = 64;
 /// The first dynamically allocated published port.
 const FIRST_PORT: u16 = 30_000;
@@ -192,7 +192,7 @@ fn settle_guests(state: &ClusterState, addresses: &mut Addresses<'_>, draft: &mu
     }
 }
 
-/// One address of each family for each network that a service names, the ones that it has already among them.
+/// A service's virtual IPs, one per network and address family. Existing ones are kept.
 fn virtual_addresses(
     state: &ClusterState,
     service: &Service,
@@ -224,8 +224,7 @@ fn virtual_addresses(
     chosen
 }
 
-/// The ports of a service, each with a number. `used` are those that services have, once they were
-/// looked up.
+/// A service's ports, with missing port numbers allocated. `used` caches the ports of all services.
 fn published_ports(
     state: &ClusterState,
     service: &Service,

@@ -111,16 +111,16 @@ pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: N
         })
 }
 
-/// Whether a task's node may be the one that fetches its image for all.
+/// Whether a task's node is a candidate to pull its image for the cluster.
 fn needs_image(task: &Task) -> bool {
     task.desired == DesiredState::Running
         && task.status.state < TaskState::Starting
         && task.spec.container.image.digest.is_some()
 }
 
-/// The secrets and configs that tasks on a node have yet to get: a container has its own copies. One that
-/// reloads them gets the newest for as long as it runs.
-/// The node stores those of pinned tasks.
+/// The secrets and configs that a node's tasks still need. A started container has its own copies,
+/// but one with a reload signal keeps receiving the latest content. The node stores those of pinned
+/// tasks.
 fn documents(
     state: &ClusterState,
     node: NodeId,
@@ -257,7 +257,7 @@ fn template_labels<'a>(state: &'a ClusterState, task: &Task) -> Option<&'a Label
     is_used.then(|| state.service(task.service))?.map(|service| &service.spec.labels)
 }
 
-/// What is known of an image.
+/// The result of an image lookup.
 struct Found {
     image: Option<Digest>,
     /// Other nodes that have it or are pulling it.
@@ -266,7 +266,7 @@ struct Found {
     is_to_pull: bool,
 }
 
-/// The images of an assignment, each looked up once: most tasks of a node share a few.
+/// Caches an assignment's image lookups, because a node's tasks share few images.
 struct Images<'a> {
     state: &'a ClusterState,
     node: NodeId,

@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_authority_is_trusted_until_the_last_node_has_a_new_certificate_or_is_removed() {
+    fn a_previous_ca_is_trusted_until_every_node_is_recertified_or_removed() {
         let mut world = World::new(3);
         let new = |byte| Digest::from_bytes([byte; 32]);
         for byte in [1, 2] {
@@ -55,11 +55,11 @@ mod tests {
         }
         certify(&mut world, 1, new(2));
         certify(&mut world, 2, new(1));
-        assert!(is_changing(&world), "one has a certificate of the authority between");
+        assert!(is_changing(&world), "a node still has a certificate from the previous CA");
         certify(&mut world, 2, new(2));
         world.lose(3);
         world.settle();
-        assert!(is_changing(&world), "a board that is away is waited for");
+        assert!(is_changing(&world), "an unreachable node blocks the rotation");
         world.apply(vec![Command::RemoveNode { id: id(3), is_forced: true }]);
         world.settle();
         assert!(!is_changing(&world));

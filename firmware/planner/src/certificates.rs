@@ -39,7 +39,7 @@ pub enum Action {
     CheckRenewal,
 }
 
-/// What the leader should do.
+/// The leader's next actions.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// At most one action for each name, most urgent first.
@@ -51,11 +51,11 @@ pub struct Plan {
 /// The condition of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
-    /// There is none, and none will be ordered.
+    /// There is no certificate, and none will be ordered.
     Off,
     /// The first one is being ordered.
     Pending,
-    /// There is none, and the last attempt failed.
+    /// There is no certificate, and the last attempt failed.
     Failed,
     /// It is valid.
     Valid,

@@ -70,7 +70,8 @@ pub fn warning(own: Timestamp, cluster: Timestamp) -> Option<&'static str> {
     }
 }
 
-/// A new cluster has none. Without a record, nodes with an older release can still join it.
+/// A new cluster has no running timeouts. Without a record, nodes with an older release can still
+/// join it.
 fn has_timeouts(state: &ClusterState) -> bool {
     !state.services().is_empty()
         || !state.accesses().is_empty()

@@ -25,11 +25,11 @@ use crate::{
     volumes,
 };
 
-/// Plans what the leader does next. A function of its arguments alone.
+/// Plans the leader's next actions. This is a pure function.
 ///
-/// Commands of one plan do not depend on each other's outcome, except that they apply in order.
-/// Whatever becomes of them, the next plan starts from the state again. A plan without commands and
-/// voters means that nothing is to be done before `wake_at`.
+/// A plan's commands are applied in order but do not depend on each other's outcomes, and the next
+/// plan starts from whichever state results. A plan without commands or voters means that there is
+/// nothing to do before `wake_at`.
 pub fn plan_cluster(state: &ClusterState, heard: &Heard, now: Timestamp) -> Plan {
     Planner::default().plan(state, heard, now)
 }
@@ -37,7 +37,7 @@ pub fn plan_cluster(state: &ClusterState, heard: &Heard, now: Timestamp) -> Plan
 /// Produces the same plans as [`plan_cluster`], but examines only changes since its last plan.
 #[derive(Debug, Clone, Default)]
 pub struct Planner {
-    /// What the last plan was made from, and when.
+    /// The state from which the last plan was made.
     state: ClusterState,
     verdicts: BTreeMap<NodeId, NodeState>,
     leaving: BTreeSet<NodeId>,
@@ -50,7 +50,7 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// See [`plan_cluster`]. Any state may follow any other, and a plan need not be carried out.
+    /// See [`plan_cluster`]. States may arrive in any order, and a plan need not be applied.
     pub fn plan(&mut self, state: &ClusterState, heard: &Heard, now: Timestamp) -> Plan {
         let plan = self.plan_once(state, heard, now);
         // A pending task's reason can change when an earlier one takes resources or an address.
@@ -93,7 +93,7 @@ impl Planner {
         membership::set_roles(&view, &mut draft);
         let voters = membership::choose_voters(&view, &mut draft);
         for group in view.groups.iter().filter(|group| !draft.restless.contains(&group.id)) {
-            // A task may wait only because of what this plan gave to others.
+            // A task may be waiting only for resources that this plan allocated to others.
             if draft.is_empty() || !self.tally.waiting.contains_key(&group.id) {
                 self.agenda.rest(group);
             }

@@ -1,11 +1,12 @@
-//! What a node does next about one of its disks or shares.
+//! Plans a node's next step for one of its disks or shares.
 
 use std::time::Duration;
 
 /// The pause after a first failure, which doubles up to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(60);
-/// Not at once, because a node is busiest after it boots. Not a week, because some never run so long.
+/// The first trim is delayed because a node is busiest after boot, but not by a week, because some
+/// nodes never run that long.
 const FIRST_TRIM: Duration = Duration::from_secs(3_600);
 const TRIM_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3_600);
 
@@ -37,7 +38,7 @@ pub enum Step {
     Trim,
 }
 
-/// What earlier steps came to. The default retries at once.
+/// The outcomes of earlier steps. The default retries immediately.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Memory {
     failures: u32,

@@ -32,7 +32,7 @@ pub(crate) struct Draft<'a> {
     clock_steps: Arc<ClockSteps>,
 }
 
-/// A task that the orchestrator wants; the scheduler finds its place.
+/// A task that the orchestrator has requested and the scheduler must place.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Request<'a> {
     pub(crate) service: &'a Service,
@@ -65,7 +65,7 @@ impl<'a> Draft<'a> {
         Plan { commands: self.commands, voters: None, reasons: self.reasons, wake_at: self.wake_at }
     }
 
-    /// Plans for one service, and notes whether anything came of it.
+    /// Plans one service, and records whether that produced an action or a timer.
     pub(crate) fn attend(&mut self, service: ServiceId, plan: impl FnOnce(&mut Self)) {
         let size = |it: &Self| {
             it.commands.len() + it.last.len() + it.reasons.len() + it.requests.len() + it.timers
@@ -77,17 +77,17 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Whether nothing is to be done so far.
+    /// Whether the plan has no actions so far.
     pub(crate) fn is_empty(&self) -> bool {
         self.commands.is_empty() && self.last.is_empty() && self.requests.is_empty()
     }
 
-    /// Whether an entry of the log has no room for more commands.
+    /// Whether the plan has reached the command limit of a log entry.
     pub(crate) fn is_full(&self) -> bool {
         self.commands.len() >= limits::COMMANDS
     }
 
-    /// How many of the tasks that a service lacks this plan has room for. The others are the next one's.
+    /// How many of a service's missing tasks fit in this plan. The next plan creates the rest.
     pub(crate) fn room_for(&mut self, missing: usize, service: ServiceId) -> usize {
         let room = limits::COMMANDS.saturating_sub(self.requests.len());
         if missing > room {
@@ -100,7 +100,8 @@ impl<'a> Draft<'a> {
         self.commands.push(command);
     }
 
-    /// A command that gives an object a new version. It comes after all that name the old version.
+    /// Adds a command that changes an object's version, after all commands that expect the old
+    /// version.
     pub(crate) fn last_command(&mut self, command: Command) {
         self.last.push(command);
     }
@@ -109,13 +110,13 @@ impl<'a> Draft<'a> {
         self.reasons.push(Reason { subject, text: text.into() });
     }
 
-    /// Plans again at `instant`, or at once if that is past.
+    /// Requests another plan at `instant`, or immediately if that has passed.
     pub(crate) fn wake_at(&mut self, instant: Timestamp) {
         self.timers += 1;
         self.wake_at = Some(self.wake_at.map_or(instant, |earlier| earlier.min(instant)));
     }
 
-    /// Whether `instant` has come. If not, the next plan is made then at the latest.
+    /// Whether `instant` has been reached. If not, schedules a wake-up for it.
     pub(crate) fn is_due(&mut self, instant: Timestamp) -> bool {
         if instant > self.now {
             self.wake_at(instant);
@@ -158,12 +159,12 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Whether this plan ends the task.
+    /// Whether this plan stops or removes the task.
     pub(crate) fn is_withdrawn(&self, id: TaskId) -> bool {
         self.withdrawn.contains(&id)
     }
 
-    /// Whether a task claims its slot, after what this plan did so far.
+    /// Whether a task still claims its slot, given this plan's changes so far.
     pub(crate) fn is_claim(&self, task: &Task) -> bool {
         task.desired == DesiredState::Running && !self.is_withdrawn(task.id)
     }
@@ -179,7 +180,7 @@ impl<'a> Draft<'a> {
         self.request(Request { service, slot, cause, restarts, is_optional: false });
     }
 
-    /// Asks for a task in a slot. Only an optional request is replaced by a later one.
+    /// Requests a task for a slot. Only an optional request is replaced by a later one.
     pub(crate) fn request(&mut self, request: Request<'a>) {
         let known = self.requests.entry((request.service.id, request.slot)).or_insert(request);
         if known.is_optional {

@@ -63,9 +63,9 @@ pub enum ClusterStatus {
     Member {
         /// Its cluster.
         cluster: ClusterFacts,
-        /// Whether it leads, with a quorum.
+        /// Whether it is the leader and has a quorum.
         is_leader: bool,
-        /// For how long it has known no leader, if it knows none.
+        /// How long it has been without a leader; `None` if it has one.
         leaderless_for: Option<Duration>,
     },
 }
@@ -77,18 +77,18 @@ pub struct Neighbour {
     pub cluster: Option<ClusterFacts>,
     /// Whether it announces itself as a manager.
     pub is_manager: bool,
-    /// When it was first heard, on the scale of [`decide`]'s `elapsed`.
+    /// When it was discovered, on the same clock as [`decide`]'s `elapsed`.
     pub first_heard: Duration,
     /// The number of join requests that it has rejected since discovery began.
     pub refusals: u32,
 }
 
-/// What a node does next.
+/// A node's next bootstrap step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FoundingStep {
     /// Continue discovery, and decide again at the deadline.
     Wait {
-        /// On the scale of `elapsed`.
+        /// The deadline, on the same clock as `elapsed`.
         until: Duration,
     },
     /// Request to join a neighbour's cluster.
@@ -105,7 +105,7 @@ pub enum FoundingStep {
         /// Other used clusters with the same key, between which the administrator must choose.
         rivals: Vec<ClusterId>,
     },
-    /// Give up the unused cluster and join another one.
+    /// Abandon the unused cluster and join another one.
     Dissolve {
         /// The node to contact.
         via: NodeId,
@@ -115,7 +115,7 @@ pub enum FoundingStep {
 }
 
 impl ClusterFacts {
-    /// Whether this cluster survives a meeting with `other` if only one may.
+    /// Whether this cluster takes precedence over `other`.
     pub fn survives(&self, other: &Self) -> bool {
         self.rank() < other.rank()
     }
@@ -126,7 +126,7 @@ impl ClusterFacts {
     }
 }
 
-/// What the node `me` does next, `elapsed` after it began to listen.
+/// The next step of node `me`, `elapsed` after discovery began.
 pub fn decide(
     me: NodeId,
     status: &ClusterStatus,
@@ -168,7 +168,7 @@ fn jitter(me: NodeId) -> Duration {
     JITTER * share / 1_000
 }
 
-/// Decides for a member that may have met other clusters.
+/// Decides for a member that may have discovered other clusters.
 fn meet(
     mine: &ClusterFacts,
     may_decide: bool,
@@ -192,7 +192,8 @@ fn meet(
     }
 }
 
-/// The member to ask first: of the cluster that survives, one that has not refused, a manager.
+/// The member to contact first. Prefers the surviving cluster, then members that have not refused,
+/// then managers.
 fn best_member<'a>(
     neighbours: impl Iterator<Item = (&'a NodeId, &'a Neighbour)>,
 ) -> Option<(NodeId, ClusterFacts)> {

@@ -1,18 +1,18 @@
-//! The groups into which the preferences of a service divide the nodes.
+//! Groups nodes by a service's spread preferences.
 
 use bramble_cluster::{Node, SpreadPreference};
 
-/// Nodes are named by their index, groups by a number. Each preference splits the groups of the one
-/// before it by the value of its label; nodes without the label are a group, too.
+/// Nodes and groups are identified by index. Each preference subdivides the previous one's groups
+/// by the value of its label. Nodes without the label form their own group.
 #[derive(Debug)]
 pub(crate) struct Grouping {
     /// All nodes, in an order that keeps each group together.
     pub(crate) order: Vec<usize>,
-    /// Where each node is in that order.
+    /// Each node's position in `order`.
     pub(crate) positions: Vec<usize>,
-    /// Where each group begins and ends in it.
+    /// Each group's first and last position in `order`.
     pub(crate) ends: Vec<[usize; 2]>,
-    /// For each node its groups, one for each preference.
+    /// Each node's groups, one per preference.
     groups: Vec<usize>,
     preferences: usize,
 }
@@ -52,7 +52,7 @@ impl Grouping {
         grouping
     }
 
-    /// The groups that a node is in, the first preference's first.
+    /// A node's groups, in preference order.
     pub(crate) fn of(&self, board: usize) -> &[usize] {
         &self.groups[board * self.preferences..][..self.preferences]
     }

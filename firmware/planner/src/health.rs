@@ -30,7 +30,7 @@ pub(crate) const CLEAN_EXIT: &str = "exited with status 0 and is restarted only 
 /// A condition that needs attention. An object has at most one of each kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// What is wrong.
+    /// The kind of problem.
     pub kind: Kind,
     /// The affected object.
     pub object: Object,
@@ -223,7 +223,8 @@ fn final_failure(task: &Task) -> Option<(Kind, String)> {
 }
 
 /// The problem of a server that exited cleanly, as a database does when it shuts itself down. A
-/// Compose file without `restart` does not tell it from a setup command, but those are brief.
+/// Compose file without `restart` does not distinguish it from a setup command, but those are
+/// brief.
 fn exited_server(service: &Service, task: &Task) -> Option<(Kind, String)> {
     let is_server = !service.spec.mode.is_job()
         && task.spec.restart.condition == RestartCondition::OnFailure

@@ -24,7 +24,7 @@ pub struct Heard {
 pub struct Contact {
     /// The time of its last message.
     pub last_heard: Timestamp,
-    /// Whether it has a session. One that was cut may come back before the node counts as down.
+    /// Whether it has a session. A disconnected node may reconnect before it counts as down.
     pub is_connected: bool,
     /// Whether it announced its shutdown, so that its tasks are replaced first.
     pub is_leaving: bool,

@@ -14,7 +14,7 @@ pub(crate) fn prune(view: &View<'_>, draft: &mut Draft<'_>) {
         .cluster()
         .map_or(limits::TASK_HISTORY_DEFAULT, |cluster| cluster.spec.task_history_limit);
     for group in &view.groups {
-        // A rollout counts failures by the tasks that failed: keep one a slot.
+        // A rollout counts failures from the failed tasks, so keep one per slot.
         let limit = if group.service.is_some_and(is_going_on) { limit.max(1) } else { limit };
         draft.attend(group.id, |draft| group.slots().for_each(|it| prune_slot(it, limit, draft)));
     }
@@ -29,7 +29,7 @@ fn prune_slot(tasks: &[&Task], limit: u32, draft: &mut Draft<'_>) {
             continue;
         }
         let is_wanted = task.desired == DesiredState::Shutdown && task.node.is_some();
-        // A slot exists as long as it has a task: one stays, even if none is wanted there now.
+        // A slot exists only while it has a task, so keep the last one even if none should run now.
         let is_last = age == 0 && !has_claim;
         // The rebalance cooldown counts from this task.
         let mut is_cooling = || {

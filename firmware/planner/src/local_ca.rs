@@ -35,14 +35,14 @@ const CLOCK_GRACE: Duration = Duration::from_secs(300);
 /// The host names and addresses that each certificate must cover, by its name.
 pub type Subjects = BTreeMap<String, BTreeSet<String>>;
 
-/// What the leader knows of the time.
+/// The leader's time sources.
 #[derive(Debug, Clone, Copy)]
 pub struct Clocks {
     /// The system time, which may be wrong in either direction.
     pub wall: Timestamp,
     /// The cluster time, which one node cannot advance, but which no correction sets back.
     pub cluster: Timestamp,
-    /// How long this node has led.
+    /// How long this node has been the leader.
     pub leading_for: Duration,
 }
 

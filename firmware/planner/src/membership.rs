@@ -115,7 +115,7 @@ fn choose(view: &View<'_>, draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
     let wanted = target(alive).max(target(could).min(3)).max(managers);
     let wanted = if wanted % 2 == 0 { wanted + 1 } else { wanted };
     let mut count = wanted.min(candidates.len());
-    // Four voters survive the loss of one, as three do: the fourth only adds to what can fail.
+    // Four voters tolerate one failure, as three do, so the fourth only adds a point of failure.
     if count % 2 == 0 && count > managers {
         count = count.saturating_sub(1);
     }

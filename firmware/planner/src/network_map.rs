@@ -102,7 +102,7 @@ fn board(state: &ClusterState, node: &Node) -> MappedBoard {
     }
 }
 
-/// Where a task is, if it runs.
+/// A task's map entry, if it is running.
 fn place(state: &ClusterState, task: &Task) -> Option<MappedTask> {
     let node = state.node(task.node?)?;
     // The task status on a down node is stale.
@@ -127,7 +127,7 @@ fn serves_unhealthy(state: &ClusterState, task: &Task) -> bool {
     task.status.is_slow_start() && !state.tasks_of(task.service).any(|other| state.runs(other))
 }
 
-/// The host name by which others find a task. That of its node keeps meaning the node.
+/// The host name under which a task resolves. Its node's host name keeps resolving to the node.
 fn hostname(state: &ClusterState, task: &Task, node: &Node) -> String {
     let name = &task.spec.container.hostname;
     if !name.contains("{{") {

@@ -51,16 +51,16 @@ pub use self::report::is_plain_exit;
 /// The default time between the stop signal and SIGKILL.
 pub const GRACE_PERIOD_DEFAULT: Duration = Duration::from_secs(10);
 
-/// A container that has not ended this long after its kill is killed again.
+/// SIGKILL is repeated if the container has not exited after this long.
 pub const KILL_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// A report that was not acknowledged for this long is sent again.
 pub const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// What a node does next.
+/// A node's next actions and reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodePlan {
-    /// What to do, at most one action for each task, in the order of their ids.
+    /// The actions, at most one per task, sorted by ID.
     pub actions: Vec<NodeAction>,
     /// The reports for the leader, at most one per task, sorted by ID.
     pub reports: Vec<TaskReport>,
@@ -68,31 +68,30 @@ pub struct NodePlan {
     pub wake_at: Option<Timestamp>,
 }
 
-/// One thing to do with one task's container. The agent begins it and does not wait for its end.
+/// An action on one task's container. The agent starts it without waiting for completion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeAction {
-    /// Fetch the image and make the container's file system. Then [`Phase::Preparing`], and in the
-    /// end [`Phase::Prepared`] or [`Phase::Refused`].
+    /// Fetch the image and create the root file system. Leads to [`Phase::Preparing`], then
+    /// [`Phase::Prepared`] or [`Phase::Refused`].
     Prepare(TaskId),
-    /// Create the container and start its process. Then [`Phase::Starting`], and in the end
+    /// Create the container and start its process. Leads to [`Phase::Starting`], then
     /// [`Phase::Running`] or [`Phase::Failed`].
     Start(TaskId),
-    /// Ask the container to stop. Then [`Phase::Stopping`].
+    /// Send the stop signal. Leads to [`Phase::Stopping`].
     Signal {
         /// The task's ID.
         id: TaskId,
-        /// The signal by the specification, `SIGTERM` or a number; empty takes the image's, and
-        /// SIGTERM if that names none.
+        /// The spec's stop signal, as a name or number. Empty selects the image's, or else SIGTERM.
         signal: String,
         /// The reason.
         reason: StopReason,
     },
-    /// End the container at once. Then [`Phase::Stopping`] with `killed_at`. Of a container that is
-    /// only starting: it must not start; the phase stays until that is decided.
+    /// Kill the container. Leads to [`Phase::Stopping`] with `killed_at`. If the container is still
+    /// starting, this cancels the start, and the phase stays until the outcome is known.
     Kill {
         /// The task's ID.
         id: TaskId,
-        /// Why, for [`Phase::Stopping`] if it was not asked to stop before.
+        /// The reason to record in [`Phase::Stopping`], unless a stop was already requested.
         reason: StopReason,
     },
     /// Cancel a preparation, or remove the container, file system and log. Leads to
@@ -101,7 +100,7 @@ pub enum NodeAction {
 }
 
 impl NodeAction {
-    /// Which task it is about.
+    /// The task's ID.
     pub const fn id(&self) -> TaskId {
         match self {
             Self::Prepare(id) | Self::Start(id) | Self::Remove(id) => *id,
@@ -118,7 +117,7 @@ pub fn is_newer(offered: Generation, current: Generation) -> bool {
     offered >= current
 }
 
-/// What a node does next. See the module's rules.
+/// Plans a node's next actions and reports, by the rules in the module documentation.
 pub fn plan_node(assignment: &Assignment, observed: &Observed, now: Timestamp) -> NodePlan {
     let is_assigned = assignment.generation != Generation::default();
     let orders: BTreeMap<_, _> = assignment.tasks.iter().map(|task| (task.id, task)).collect();
@@ -159,7 +158,7 @@ impl Planning<'_> {
         self.plan.actions.push(action);
     }
 
-    /// Whether `instant` has come; if not, the agent is woken then.
+    /// Whether `instant` has been reached. If not, schedules a wake-up for it.
     fn has_come(&mut self, instant: Timestamp) -> bool {
         let has_come = self.now >= instant;
         if !has_come {

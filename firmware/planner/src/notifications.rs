@@ -28,7 +28,7 @@ const REBOOT_GRACE: Duration = Duration::from_secs(600);
 /// The consequences that the ledger records for one problem.
 const CONSEQUENCES_MAX: usize = 64;
 
-/// What the leader sees at one moment.
+/// The leader's view at one moment.
 #[derive(Debug, Clone, Copy)]
 pub struct Observation<'a> {
     /// The replicated state.
@@ -53,7 +53,8 @@ pub struct Announcer {
 }
 
 impl Announcer {
-    /// The change to commit, if any. `is_settled` tells whether the absence of a key is a recovery.
+    /// The change to commit, if any. `is_settled` returns whether the absence of a key is a
+    /// recovery.
     pub fn plan(
         &mut self,
         observed: Observation<'_>,
@@ -67,7 +68,7 @@ impl Announcer {
         messages.extend(messages::summarize(self.announce(observed, &mut ledger)));
 
         let results = messages::results(state);
-        // Updates that ended before the first channel was added are not news.
+        // Updates that ended before the first channel was added are not announced.
         let is_first = before.revision == 0;
         ledger.results = results.iter().map(|result| result.key.clone()).collect();
         let is_news = |result: &Message| !is_first && !before.results.contains(&result.key);

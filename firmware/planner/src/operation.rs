@@ -16,14 +16,14 @@ use bramble_cluster::{
 
 pub use self::request::{Destination, RestorePlanner, WantedVolume, applications};
 
-/// What the leader does next for an operation.
+/// The leader's next action for an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Next {
     /// Nothing, unless a node returns.
     Idle,
     /// Wait for this to happen.
     Wait(String),
-    /// Wait for something that may need the owner. The text is a health warning.
+    /// Wait for something that may need the administrator. The text is a health warning.
     Blocked(String),
     /// Record a step and its messages.
     Record(OperationStep, Vec<String>),
@@ -98,7 +98,7 @@ pub fn after_failure(
     }
 }
 
-/// What an operation is doing, for the user.
+/// A user-facing description of an operation's current activity.
 pub fn activity(state: &ClusterState, operation: &Operation, now: Timestamp) -> Option<String> {
     match next_step(state, operation, now) {
         Next::Wait(text) | Next::Blocked(text) => Some(text),

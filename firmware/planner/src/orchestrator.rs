@@ -40,7 +40,7 @@ use crate::{
     volumes,
 };
 
-/// Decides which tasks end and which are created; the scheduler finds places for the latter.
+/// Decides which tasks to stop and which to create. The scheduler places the new ones.
 pub(crate) fn orchestrate<'a>(view: &View<'a>, sidecars: &Sidecars<'a>, draft: &mut Draft<'a>) {
     for group in &view.groups {
         draft.attend(group.id, |draft| {
@@ -124,7 +124,7 @@ fn release_networks(view: &View<'_>, node: NodeId, draft: &mut Draft<'_>) {
 fn orphan_lost(view: &View<'_>, draft: &mut Draft<'_>) {
     for board in &view.boards {
         let status = &board.node.status;
-        // A node found down just now is judged again with the next plan.
+        // A node that this plan marks down is evaluated by the next plan.
         if board.state != NodeState::Down || status.state != NodeState::Down {
             continue;
         }

@@ -26,9 +26,9 @@ pub struct Node {
     pub name: String,
     /// Whether the cluster lists it as ready.
     pub is_ready: bool,
-    /// Whether it votes.
+    /// Whether it is a voter.
     pub is_voter: bool,
-    /// Whether it leads.
+    /// Whether it is the leader.
     pub is_leader: bool,
     /// Whether the driver depends on it. Such a node is updated last.
     pub is_driver: bool,

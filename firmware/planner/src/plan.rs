@@ -4,36 +4,36 @@ use std::collections::BTreeSet;
 
 use bramble_cluster::{Command, NodeId, ServiceId, TaskId, Timestamp};
 
-/// What the leader does next. It proposes the commands as one entry and plans again.
+/// The leader's next actions. It proposes the commands as one entry and plans again.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// To propose, in this order, in one entry.
+    /// The commands to propose, in order.
     pub commands: Vec<Command>,
     /// The new voter set, if it should change.
     pub voters: Option<BTreeSet<NodeId>>,
     /// Human-readable reasons.
     pub reasons: Vec<Reason>,
-    /// When to plan again if nothing happens before.
+    /// When to plan again if nothing changes first.
     pub wake_at: Option<Timestamp>,
 }
 
 impl Plan {
-    /// Whether nothing is to be done.
+    /// Whether there is nothing to do.
     pub fn is_empty(&self) -> bool {
         self.commands.is_empty() && self.voters.is_none()
     }
 }
 
-/// Why something is done, or can not be.
+/// The reason for an action or an obstacle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reason {
-    /// What it is about.
+    /// The object concerned.
     pub subject: Subject,
-    /// One line.
+    /// A one-line explanation.
     pub text: String,
 }
 
-/// What a [`Reason`] is about.
+/// The object that a [`Reason`] concerns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Subject {
     /// The voters, or the cluster as a whole.

@@ -50,8 +50,8 @@ pub(crate) fn reconcile(
     }
 }
 
-/// The nodes that should be fetching a spare copy. Those that failed stay among them until there are
-/// enough copies, so that a cluster without space comes to rest.
+/// The nodes that should be fetching a spare copy. Those that failed stay among them until there
+/// are enough copies, so that a cluster without space converges.
 fn spares(
     view: &View<'_>,
     service: &Service,

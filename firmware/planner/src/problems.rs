@@ -1,4 +1,4 @@
-//! Problems: what needs the administrator's attention, with one entry for each cause.
+//! Problems: conditions that need the administrator's attention, with one entry for each cause.
 //!
 //! [`crate::health`] lists the symptoms of each object. This module attributes them, and the nodes'
 //! [`Warning`]s, to their causes and chooses remedies.
@@ -40,7 +40,7 @@ pub const SETTLE: Duration = Duration::from_secs(90);
 pub struct Problem {
     /// Identifies it while it lasts. A failing service keeps its key when its kind changes.
     pub key: String,
-    /// What is wrong, as the identifier in JSON.
+    /// The kind of problem, as its identifier in JSON.
     pub kind: &'static str,
     /// The object at fault.
     pub subject: Subject,
@@ -54,7 +54,7 @@ pub struct Problem {
     pub cause: String,
     /// The error of a task, or empty.
     pub detail: String,
-    /// What can be done, best first.
+    /// The possible remedies, best first.
     pub remedies: Vec<Remedy>,
     /// The problems that it causes.
     pub consequences: Vec<Consequence>,

@@ -23,51 +23,51 @@ use crate::{
 /// The simulated outcome of losing some nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rehearsal {
-    /// How many managers there are.
+    /// The total number of managers.
     pub managers: usize,
-    /// How many of them are left.
+    /// The number of surviving managers.
     pub managers_left: usize,
     /// Whether they form a quorum. If not, running tasks continue but none is rescheduled.
     pub has_quorum: bool,
-    /// How many further managers may be lost after that, one after the other.
+    /// The number of further managers that can then fail, one at a time.
     pub spare_managers: usize,
-    /// Tasks that run on another node then.
+    /// The tasks that move to another node.
     pub moves: Vec<Move>,
-    /// Tasks that run nowhere then.
+    /// The tasks that cannot be rescheduled.
     pub waits: Vec<Wait>,
     /// Global tasks, which end with their node.
     pub ends: Vec<Place>,
-    /// Local volumes of services that are out of reach then.
+    /// The services' local volumes that become unavailable.
     pub volumes: Vec<LostVolume>,
-    /// Images of tasks that move, which no other node has, as their services name them.
+    /// The images of moved tasks that no surviving node has, as named in their specs.
     pub images: Vec<String>,
     /// The replicated volumes that lose a copy.
     pub replicated: BTreeMap<VolumeId, VolumeOutcome>,
 }
 
-/// A task, and the node that it was on.
+/// A task and its original node.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     /// The service's ID.
     pub service: ServiceId,
-    /// `web.2`
+    /// The task's display name, such as `web.2`.
     pub task: String,
-    /// Where it was.
+    /// Its original node.
     pub node: NodeId,
 }
 
-/// A task that runs on another node.
+/// A task that moves to another node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
     /// The task and its previous node.
     pub place: Place,
-    /// Where it runs then.
+    /// Its new node.
     pub to: NodeId,
-    /// The volume whose data it has to do without there.
+    /// The volume whose data it leaves behind.
     pub without: Option<String>,
 }
 
-/// A task that runs nowhere.
+/// A task that cannot be rescheduled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wait {
     /// The task and its previous node.
@@ -76,10 +76,10 @@ pub struct Wait {
     pub reason: String,
 }
 
-/// A volume of a service that is out of reach.
+/// A service's volume that becomes unavailable.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LostVolume {
-    /// Where it is.
+    /// Its node.
     pub node: NodeId,
     /// Its name.
     pub name: String,
@@ -172,7 +172,7 @@ impl Rehearsal {
     }
 }
 
-/// The data that a task does not find on another node.
+/// The data that a task leaves behind when it moves.
 fn left_behind(state: &ClusterState, task: &Task) -> Option<String> {
     let (replicated, plain): (Vec<_>, Vec<_>) = state
         .volumes()
@@ -197,7 +197,7 @@ fn claims(state: &ClusterState) -> BTreeMap<(ServiceId, Slot), &Task> {
     claims
 }
 
-/// Whether a task should run, and has not ended.
+/// Whether a task should be running and is not terminal.
 fn is_current(task: &Task) -> bool {
     task.desired == DesiredState::Running && !task.status.state.is_terminal()
 }
@@ -218,7 +218,7 @@ fn place(state: &ClusterState, task: &Task) -> Option<Place> {
     Some(Place { service: task.service, task: name, node })
 }
 
-/// The local volumes of services on the nodes that are lost.
+/// The services' local volumes on the lost nodes.
 fn lost_volumes(state: &ClusterState, lost: &BTreeSet<NodeId>) -> Vec<LostVolume> {
     let mut volumes = BTreeSet::new();
     let on_lost = lost.iter().flat_map(|node| state.volumes().on_node(*node));

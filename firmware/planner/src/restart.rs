@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-/// The first wait; each further one is twice as long.
+/// The initial restart delay, which doubles with each restart.
 const FIRST_DELAY: Duration = Duration::from_millis(100);
 const LONGEST_DELAY: Duration = Duration::from_secs(60);
 /// A run of this length resets the backoff.
@@ -24,22 +24,22 @@ pub enum RestartRule {
     UnlessStopped,
 }
 
-/// How a run ended.
+/// The outcome of a container run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct EndedRun {
     /// Its exit code.
     pub code: i32,
-    /// How long it was.
+    /// Its duration.
     pub length: Duration,
     /// Whether it was stopped manually.
     pub was_stopped: bool,
     /// The number of restarts so far.
     pub restarts: u32,
-    /// How long it waited the last time; zero if it did not.
+    /// The previous restart delay, or zero.
     pub delay: Duration,
 }
 
-/// How long to wait before a container runs again; `None` if it does not.
+/// The delay before a container restarts; `None` if it does not restart.
 pub fn restart_after(rule: RestartRule, run: &EndedRun) -> Option<Duration> {
     let is_wanted = match rule {
         RestartRule::No => false,

@@ -28,7 +28,7 @@ const FAILURE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of consecutive exits from which that timeout applies.
 const FAILURES: usize = 3;
 
-/// How far a task, a service or a stack is. The greatest verdict of the parts is that of the whole.
+/// The progress of a task, service or stack. The overall verdict is the maximum over its parts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {
     Converged,
@@ -39,7 +39,7 @@ pub(crate) enum Verdict {
     Failed(String),
 }
 
-/// Judges one deployment.
+/// Evaluates one deployment.
 pub(crate) struct Judge<'a> {
     pub(crate) state: &'a ClusterState,
     pub(crate) now: Timestamp,
@@ -51,7 +51,7 @@ pub(crate) struct Judge<'a> {
     pub(crate) deadlines: Vec<Timestamp>,
 }
 
-/// Whether the leader is still judging the current revision of a stack.
+/// Whether the leader is still evaluating the current revision of a stack.
 pub fn is_open(state: &ClusterState, stack: &Stack) -> bool {
     stack.revisions.last().is_some_and(|current| current.outcome != RevisionOutcome::Succeeded)
         && !state.is_stack_changed_since(&stack.name, stack.version)

@@ -1,4 +1,4 @@
-//! Which node a task goes to: those that fit ([`filter`]), and of them the best ([`rank`]).
+//! Assigns tasks to nodes: [`filter`] finds the eligible nodes and [`rank`] picks the best.
 //!
 //! A task that replaces another prefers a node that has its image. A task with a local volume goes
 //! to the volume's node, and waits if that node cannot take it.
@@ -41,7 +41,7 @@ const BRIEF_WAIT: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 struct Search<'a> {
     task_counts: TaskCounts,
-    /// What it waits for before any task starts.
+    /// The unmet dependency that blocks all its tasks.
     missing: Option<Wait>,
     candidates: Option<Candidates<'a>>,
     /// The services that join its network namespace.
@@ -50,7 +50,7 @@ struct Search<'a> {
     home: (Option<NodeId>, Option<Wait>),
 }
 
-/// Finds out what pending tasks wait for, without planning anything.
+/// Determines why tasks are pending, without planning anything.
 pub(crate) struct Probe<'a> {
     view: View<'a>,
     sidecars: Sidecars<'a>,
@@ -151,7 +151,7 @@ fn give<'a>(
     }
 }
 
-/// Creates a task that was asked for, on the best node or waiting for one.
+/// Creates a requested task on the best node, or as pending if no node fits.
 fn create<'a>(
     view: &mut View<'a>,
     request: &Request<'a>,
@@ -329,7 +329,7 @@ impl<'a> Search<'a> {
             .ok_or_else(|| candidates.explain(view, demand, counts))
     }
 
-    /// Books a task on a node.
+    /// Accounts for a task that was placed on a node.
     fn take(&mut self, view: &mut View<'_>, demand: &Demand<'_>, index: usize) -> NodeId {
         view.boards[index].take(demand.service, &demand.spec.resources);
         view.placed += 1;

@@ -9,26 +9,26 @@ use bramble_cluster::{
 /// Counts by key. Zero counts are omitted.
 type Counts<K> = BTreeMap<K, u32>;
 
-/// The sums over the tasks of a state.
+/// The task counts of the whole cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
-    /// Tasks that should run and have not ended, by node.
+    /// Non-terminal tasks that should be running, by node.
     pub(crate) claims: Counts<NodeId>,
-    /// Tasks that have no node, by service.
+    /// Unassigned tasks, by service.
     pub(crate) waiting: Counts<ServiceId>,
     /// Tasks created by rebalancing, by creation time.
     pub(crate) moved: Counts<Timestamp>,
-    /// Those of them that should run and do not.
+    /// Tasks created by rebalancing that are not running yet.
     pub(crate) moving: Counts<TaskId>,
     services: BTreeMap<ServiceId, ServiceTally>,
 }
 
-/// The sums over the tasks of one service.
+/// The task counts of one service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ServiceTally {
-    /// Those that should run and have not ended.
+    /// Non-terminal tasks that should be running, by node.
     pub(crate) claims: Counts<NodeId>,
-    /// Those that should end and have not.
+    /// Non-terminal tasks that should stop, by node.
     pub(crate) ending: Counts<NodeId>,
     pub(crate) failed: Counts<TaskId>,
 }
@@ -46,7 +46,7 @@ impl Tally {
         self.services.get(&id).unwrap_or(&NONE)
     }
 
-    /// Counts a task in (1) or out (-1).
+    /// Adds a task to (1) or removes one from (-1) the counts.
     pub(crate) fn count(&mut self, task: &Task, step: i32) {
         let (state, is_claim) = (task.status.state, task.desired == DesiredState::Running);
         if task.cause == TaskCause::Balanced {

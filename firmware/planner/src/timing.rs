@@ -16,7 +16,7 @@ pub const HEARTBEAT: Duration = Duration::from_millis(200);
 /// The heartbeat timeout after which a node is down and its tasks are rescheduled.
 pub const DOWN_AFTER: Duration = Duration::from_millis(1_500);
 
-/// How long a node may be silent by `--dispatcher-heartbeat`: three periods, as in Swarm. `None`
+/// The heartbeat timeout that `--dispatcher-heartbeat` sets: three periods, as in Swarm. `None`
 /// unless that exceeds [`DOWN_AFTER`].
 ///
 /// The setting can only delay a failover, and leases do not depend on it. They therefore stay safe
@@ -29,16 +29,17 @@ pub(crate) fn extended_timeout(state: &ClusterState) -> Option<Duration> {
 /// How long a node that returns has to report lost containers before their failover is cancelled.
 pub const RETURN_GRACE: Duration = Duration::from_secs(1);
 
-/// A node whose last heartbeat confirmed by the quorum was sent this long ago counts itself as cut
-/// off: it starts nothing new and asks its `on_partition: stop` tasks to stop.
+/// A node considers itself partitioned this long after sending its last confirmed heartbeat. It
+/// then starts no tasks and signals its `on_partition: stop` tasks.
 ///
-/// Three heartbeats may be lost or late before that.
+/// This tolerates three lost or late heartbeats.
 pub const CUT_OFF_AFTER: Duration = Duration::from_millis(700);
 
-/// A node cut off since this long kills what is left of its `on_partition: stop` tasks.
+/// The time after which a partitioned node kills its remaining `on_partition: stop` tasks.
 ///
-/// Counted, as [`CUT_OFF_AFTER`], from when the last confirmed heartbeat was *sent*: the leader
-/// cannot have received it earlier, so its [`DOWN_AFTER`] ends later by at least the difference.
+/// Like [`CUT_OFF_AFTER`], it counts from when the last confirmed heartbeat was *sent*. The leader
+/// cannot have received that earlier, so its [`DOWN_AFTER`] expires later by at least the
+/// difference.
 pub const CUT_OFF_KILL_AFTER: Duration = Duration::from_millis(1_100);
 
 /// The supervisor kills those tasks if their lease is not renewed for this long, in case the daemon
@@ -53,7 +54,7 @@ const _: () = assert!(CUT_OFF_AFTER.as_millis() < CUT_OFF_KILL_AFTER.as_millis()
 const _: () = assert!(CUT_OFF_KILL_AFTER.as_millis() < KEEPER_KILL_AFTER.as_millis());
 const _: () = assert!(
     KEEPER_KILL_AFTER.as_millis() + KILL_MARGIN.as_millis() <= DOWN_AFTER.as_millis(),
-    "a cut-off board must have killed its tasks before the leader may start them elsewhere"
+    "a partitioned node must kill its tasks before the leader may start them elsewhere"
 );
 
 /// How long a new leader waits for nodes to find it and reconnect.

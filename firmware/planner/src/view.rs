@@ -20,16 +20,16 @@ use crate::{
     timing::DOWN_AFTER,
 };
 
-/// How many groupings of the nodes are kept.
+/// The size of the grouping cache.
 const GROUPINGS: usize = 8;
 
-/// What a plan is made from.
+/// The inputs of a plan.
 #[derive(Debug)]
 pub(crate) struct View<'a> {
     pub(crate) state: &'a ClusterState,
     pub(crate) heard: &'a Heard,
     pub(crate) now: Timestamp,
-    /// By node id.
+    /// The nodes, sorted by ID.
     pub(crate) boards: Vec<Board<'a>>,
     /// The counts of all tasks.
     pub(crate) tally: Cow<'a, Tally>,
@@ -37,7 +37,7 @@ pub(crate) struct View<'a> {
     pub(crate) groups: Vec<Group<'a>>,
     /// The address allocator.
     pub(crate) addresses: Addresses<'a>,
-    /// How many tasks this plan has given a node so far.
+    /// The number of tasks that this plan has placed so far.
     pub(crate) placed: usize,
     /// The volumes, with the bindings of the tasks that this plan has placed.
     pub(crate) volumes: Volumes,
@@ -54,13 +54,13 @@ pub(crate) struct Board<'a> {
     /// Its liveness in this plan, which may not be committed yet.
     pub(crate) state: NodeState,
     pub(crate) is_leaving: bool,
-    /// What its tasks that have not ended reserve.
+    /// The resources reserved by its non-terminal tasks.
     pub(crate) used: Resources,
     /// How many tasks should run on it.
     pub(crate) tasks: u32,
-    /// The host ports that its tasks have.
+    /// The host ports that its tasks use.
     pub(crate) ports: BTreeSet<(u16, PortProtocol)>,
-    /// The cluster that it is in.
+    /// The cluster state.
     pub(crate) cluster: &'a ClusterState,
 }
 
@@ -70,7 +70,7 @@ pub(crate) struct Group<'a> {
     pub(crate) id: ServiceId,
     /// The slots being planned, if not all. The rest have converged, and the slot count is correct.
     pub(crate) only: Option<BTreeSet<Slot>>,
-    /// `None`: it was removed, its tasks are still there.
+    /// `None` if the service was removed but still has tasks.
     pub(crate) service: Option<&'a Service>,
     pub(crate) tasks: Vec<&'a Task>,
 }
@@ -117,7 +117,7 @@ impl<'a> View<'a> {
         Self { state, heard, now, boards, tally, groups, addresses, placed: 0, volumes, groupings }
     }
 
-    /// How preferences divide the nodes.
+    /// Groups the nodes by spread preferences.
     pub(crate) fn grouping(&self, preferences: &[SpreadPreference]) -> Rc<Grouping> {
         let mut known = self.groupings.borrow_mut();
         if let Some((_, grouping)) = known.iter().find(|(other, _)| other == preferences) {
@@ -129,7 +129,7 @@ impl<'a> View<'a> {
         grouping
     }
 
-    /// The tasks of a service that are looked at.
+    /// A service's tasks that are being planned.
     pub(crate) fn tasks_of(&self, service: ServiceId) -> &[&'a Task] {
         let found = self.groups.binary_search_by_key(&service, |group| group.id);
         found.map_or(&[], |index| &self.groups[index].tasks)
@@ -140,7 +140,7 @@ impl<'a> View<'a> {
         self.boards.get(index_of(&self.boards, node)?)
     }
 
-    /// The node that a task has, if any.
+    /// A task's assigned node, if any.
     pub(crate) fn board_of(&self, task: &Task) -> Option<&Board<'a>> {
         self.board(task.node?)
     }
@@ -200,7 +200,7 @@ impl<'a> View<'a> {
 }
 
 impl Board<'_> {
-    /// Whether it may be given tasks, its fitness for them aside.
+    /// Whether the node accepts tasks, regardless of their requirements.
     pub(crate) fn is_open(&self) -> bool {
         self.state == NodeState::Ready
             && !self.is_leaving
@@ -221,7 +221,7 @@ impl Board<'_> {
         }
     }
 
-    /// Gives it one more task.
+    /// Accounts for one more task on the node.
     pub(crate) fn take(&mut self, service: &Service, needs: &ResourceLimits) {
         let used = &mut self.used;
         used.nano_cpus = used.nano_cpus.saturating_add(needs.reserved_nano_cpus);
@@ -246,7 +246,7 @@ impl<'a> Group<'a> {
         self.tasks.chunk_by(|one, other| one.slot == other.slot)
     }
 
-    /// Those of the slots that were not scaled away: such a slot has only tasks to be forgotten.
+    /// The tasks of each slot, except scaled-away slots, whose tasks are all marked for removal.
     pub(crate) fn kept_slots(&self) -> impl Iterator<Item = &[&'a Task]> {
         self.slots().filter(|tasks| tasks.iter().any(|task| task.desired != DesiredState::Remove))
     }
@@ -257,7 +257,7 @@ pub(crate) fn index_of(boards: &[Board<'_>], node: NodeId) -> Option<usize> {
     boards.binary_search_by_key(&node, |board| board.id).ok()
 }
 
-/// The ports that a task of the service takes on its node.
+/// The host ports that each of the service's tasks occupies.
 pub(crate) fn host_ports(service: &Service) -> impl Iterator<Item = (u16, PortProtocol)> {
     let ports = service.spec.endpoint.ports.iter();
     ports

@@ -1,4 +1,4 @@
-//! What a task waits for.
+//! Classifies the reasons why tasks wait.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ impl TaskWait {
     }
 }
 
-/// The waits among `tasks`. The scheduler is asked again, so an obstacle that has just passed does
+/// The waits among `tasks`. The scheduler is run again, so an obstacle that has just passed does
 /// not count although the task still shows it.
 pub fn of_tasks<'a>(
     state: &'a ClusterState,

@@ -39,7 +39,7 @@ pub struct Fact {
     pub text: String,
 }
 
-/// What the leader decided, and why.
+/// A decision of the leader, with its reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
     /// The time of the decision.
@@ -83,7 +83,7 @@ impl Decision {
     }
 }
 
-/// The tasks of a service, or the one itself.
+/// A subject's tasks: all tasks of a service, or the task itself.
 fn tasks(state: &ClusterState, subject: Subject) -> impl Iterator<Item = &Task> {
     let (service, task) = match subject {
         Subject::Service(service) => (Some(service), None),
@@ -102,7 +102,7 @@ fn called(task: &Task) -> String {
     }
 }
 
-/// The task that had the slot before, if it is still remembered.
+/// The slot's previous task, if it is still in the history.
 pub(crate) fn before<'a>(state: &'a ClusterState, task: &Task) -> Option<&'a Task> {
     let earlier = state.tasks_in(task.service, task.slot).filter(|it| it.created < task.created);
     earlier.max_by_key(|it| it.created).map(AsRef::as_ref)

@@ -14,7 +14,7 @@ use crate::{
     plan_cluster, rehearsal::stage::obey,
 };
 
-/// How many plans may follow each other at one instant before it counts as endless.
+/// The maximum number of plans at one instant before planning counts as divergent.
 const ROUNDS: usize = 40;
 
 pub(crate) const MIB: u64 = 1 << 20;
@@ -52,7 +52,7 @@ pub(crate) fn status(state: TaskState, since: Timestamp) -> TaskStatus {
 }
 
 impl World {
-    /// Nodes `pi-1` to `pi-<count>`, ready and settled; the first leads.
+    /// A converged cluster of ready nodes `pi-1` to `pi-<count>`. The first is the leader.
     pub(crate) fn new(count: u128) -> Self {
         let now = Timestamp::from_millis(1_000_000);
         let mut world = Self {
@@ -88,7 +88,7 @@ impl World {
             world.hear(number);
         }
         world.settle();
-        // Long enough that nothing is new.
+        // Let all initial grace periods expire.
         world.pass(Duration::from_secs(60));
         world.live();
         world
@@ -124,7 +124,7 @@ impl World {
         plan
     }
 
-    /// Plans and applies until nothing is to be done at this instant.
+    /// Plans and applies until the plan is empty, without advancing time.
     pub(crate) fn settle(&mut self) {
         for _ in 0..ROUNDS {
             if self.step().is_empty() {
@@ -146,7 +146,7 @@ impl World {
         did
     }
 
-    /// Plans and works until nothing is left to do at this instant.
+    /// Plans and executes assignments until the cluster converges, without advancing time.
     pub(crate) fn live(&mut self) {
         for _ in 0..1_000 {
             self.settle();
@@ -182,7 +182,7 @@ impl World {
         self.heard.contacts.insert(id(number), contact);
     }
 
-    /// Cuts a node off and waits until it is down.
+    /// Disconnects a node and waits until it is down.
     pub(crate) fn lose(&mut self, number: u128) {
         if let Some(contact) = self.heard.contacts.get_mut(&id(number)) {
             contact.is_connected = false;
@@ -255,14 +255,14 @@ impl World {
         claims
     }
 
-    /// The tasks of the service that have not ended, as the nodes see it.
+    /// The service's tasks that the nodes have not reported as terminal.
     pub(crate) fn alive(&self, id: ServiceId) -> Vec<Arc<Task>> {
         let tasks = self.state.tasks_of(id);
         let alive = tasks.filter(|task| task.node.is_some() && !task.status.state.is_terminal());
         alive.cloned().collect()
     }
 
-    /// How many running claims of the service each node has, from `pi-1` on.
+    /// The service's running claims per node, starting with `pi-1`.
     pub(crate) fn spread(&self, id: ServiceId) -> Vec<usize> {
         let claims = self.claims(id);
         let running = |node: NodeId| {

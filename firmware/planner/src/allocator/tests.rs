@@ -46,7 +46,7 @@ fn nodes_have_numbers_and_the_cluster_an_ingress_network_from_the_start() {
     let world = World::new(3);
     let numbers: Vec<u16> = world.state.nodes().values().map(|node| node.number).collect();
     assert_eq!(numbers, [1, 2, 3]);
-    let ingress = world.state.ingress().expect("there is one");
+    let ingress = world.state.ingress().expect("it exists");
     assert_eq!(ingress.subnets, [subnet("10.228.0.0/16")]);
     let map = network_map(&world.state, 1);
     let ips: Vec<String> =
@@ -55,7 +55,7 @@ fn nodes_have_numbers_and_the_cluster_an_ingress_network_from_the_start() {
 }
 
 #[test]
-fn a_network_gets_addresses_that_no_node_and_no_other_network_has() {
+fn a_new_subnet_overlaps_no_node_or_other_network() {
     let mut world = World::new(1);
     let mut description = world.state.node(crate::world::id(1)).unwrap().description.clone();
     description.networks = vec![subnet("10.229.0.0/23")];
@@ -70,7 +70,7 @@ fn a_network_gets_addresses_that_no_node_and_no_other_network_has() {
 }
 
 #[test]
-fn a_pool_is_used_up_to_its_end() {
+fn a_pool_can_be_fully_allocated() {
     let pool = subnet("10.0.0.0/22");
     let mut taken = vec![subnet("10.0.1.0/25")];
     let mut found = Vec::new();
@@ -109,9 +109,9 @@ fn every_task_and_service_has_addresses_of_its_own_on_its_networks() {
 }
 
 #[test]
-fn a_task_waits_for_a_full_network_and_says_so() {
+fn a_task_on_a_full_network_waits_with_a_reason() {
     let mut world = World::new(1);
-    // Eight addresses: without first, last and gateway five, of which the service takes one.
+    // Of eight addresses, three are network, broadcast and gateway, and one is the virtual IP.
     create(&mut world, 1, "small", Some("10.9.0.0/29"));
     world.settle();
     let id = world.create(on("web", 5, &["small"]));
@@ -123,11 +123,11 @@ fn a_task_waits_for_a_full_network_and_says_so() {
     let other = claims.iter().find(|task| task.node.is_some()).unwrap();
     world.report(other, bramble_cluster::TaskState::Failed);
     world.live_for(std::time::Duration::from_secs(2));
-    assert_eq!(world.alive(id).len(), 4, "its address went on to another");
+    assert_eq!(world.alive(id).len(), 4, "its address was reassigned");
 }
 
 #[test]
-fn a_virtual_address_stays_through_updates_and_goes_with_its_network() {
+fn a_virtual_ip_survives_updates_and_is_released_with_its_network() {
     let mut world = World::new(1);
     create(&mut world, 1, "front", None);
     create(&mut world, 2, "back", None);
@@ -148,7 +148,7 @@ fn a_virtual_address_stays_through_updates_and_goes_with_its_network() {
 }
 
 #[test]
-fn a_port_without_a_number_gets_one_that_stays() {
+fn a_dynamically_allocated_port_is_stable() {
     let mut world = World::new(1);
     let port = |target| PortConfig {
         name: String::new(),
@@ -217,7 +217,9 @@ fn a_lan_task_gets_an_address_in_the_range_and_the_lan_gateway() {
     assert_eq!(assigned.len(), 4);
     let mut ips = BTreeSet::new();
     for task in &assigned {
-        let [place] = task.home_places.as_slice() else { panic!("one place: {task:?}") };
+        let [place] = task.home_places.as_slice() else {
+            panic!("expected one attachment: {task:?}")
+        };
         ips.insert(place.ip.to_string());
         assert_eq!((place.network, place.parent.as_str()), (home, "eth0"));
         // There is exactly one default route: through the LAN gateway or an overlay network.
@@ -316,7 +318,7 @@ fn a_full_network_is_reported_to_the_container() {
     }
     let errors: Vec<_> = world.state.guests().values().map(|guest| guest.error.as_str()).collect();
     let full = "network shop has no free addresses in 10.9.0.0/29";
-    assert_eq!(errors, ["", "", "", "", "", full], "and is not asked for again");
+    assert_eq!(errors, ["", "", "", "", "", full], "the allocation is not repeated");
 }
 
 #[test]

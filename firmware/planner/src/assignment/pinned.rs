@@ -39,7 +39,7 @@ pub(super) fn slots(state: &ClusterState, node: NodeId) -> PinnedSlots {
     pinned
 }
 
-/// What [`slots`] reads of a service, besides its labels.
+/// The service fields that [`slots`] reads, besides its labels.
 pub(super) fn inputs(service: &Service) -> (bool, bool, Arc<TaskSpec>) {
     (
         service.is_suspended() || service.is_gated,

@@ -25,7 +25,7 @@ fn hold(world: &mut World, number: u128, image: Image) {
 }
 
 #[test]
-fn an_assignment_is_all_that_a_node_should_run_and_nothing_else() {
+fn an_assignment_contains_exactly_the_nodes_tasks() {
     let mut world = World::new(2);
     let service = world.create(spec("web", 4));
     world.settle();
@@ -126,7 +126,7 @@ fn holders_that_are_down_are_not_named() {
 }
 
 #[test]
-fn an_image_that_no_node_has_is_fetched_by_one_and_taken_from_there_by_the_others() {
+fn one_node_pulls_a_missing_image_and_the_others_copy_it() {
     let mut world = World::new(3);
     let mut wanted = spec("web", 3);
     Arc::make_mut(&mut wanted.task).container.image.digest = Some(Digest::from_bytes([7; 32]));
@@ -145,7 +145,7 @@ fn an_image_that_no_node_has_is_fetched_by_one_and_taken_from_there_by_the_other
 }
 
 #[test]
-fn a_log_in_at_a_registry_is_given_to_the_one_board_that_pulls() {
+fn only_the_pulling_node_gets_registry_credentials() {
     let mut world = World::new(3);
     let login = Content::from(b"me and my password".to_vec());
     let mut wanted = spec("web", 3);
@@ -162,7 +162,7 @@ fn a_log_in_at_a_registry_is_given_to_the_one_board_that_pulls() {
     assert_eq!([1, 2, 3].map(|board| has_it(&world, board)), [false; 3]);
     world.lose(3);
     world.settle();
-    assert_eq!([1, 2].map(|board| has_it(&world, board)), [true, false], "it has gone with it");
+    assert_eq!([1, 2].map(|board| has_it(&world, board)), [true, false], "the only holder is down");
 }
 
 #[test]

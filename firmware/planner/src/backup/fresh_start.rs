@@ -11,8 +11,8 @@ pub struct Contents {
     pub volumes: Vec<(String, Option<VolumeId>, Labels)>,
 }
 
-/// Returns a warning if a volume of the newest backup has replaced one in an older backup. The first
-/// backup after that is automatic and probably empty, so the owner must choose.
+/// Returns a warning if a volume of the newest backup has replaced one in an older backup. The
+/// first backup after that is automatic and probably empty, so the administrator must choose.
 pub fn check(state: &ClusterState, newest_first: &[Contents]) -> Result<Option<String>, String> {
     let [newest, older @ ..] = newest_first else { return Ok(None) };
     let is_replaced = |(name, old, _): &&(String, Option<VolumeId>, Labels)| {

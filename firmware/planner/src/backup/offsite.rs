@@ -30,7 +30,7 @@ pub struct Finished {
     pub saved: BTreeMap<VolumeId, Timestamp>,
     /// Whether it lacks current data of something, which is then retried.
     pub is_incomplete: bool,
-    /// What it left undone.
+    /// Warnings about work that it left undone.
     pub warnings: Vec<String>,
 }
 

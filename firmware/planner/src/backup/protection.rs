@@ -8,7 +8,7 @@ use bramble_cluster::{
 
 use super::rules::{effective_labels, inherited_labels};
 
-/// What fails.
+/// The hardware that fails.
 #[derive(Debug, Clone, Copy)]
 pub enum Loss<'a> {
     /// The medium that a volume has on a node.
@@ -18,7 +18,8 @@ pub enum Loss<'a> {
 }
 
 impl Loss<'_> {
-    /// Whether a file that `node` has on `medium` remains. In doubt, it does not.
+    /// Whether a file that `node` has on `medium` survives the loss. Returns false if that is
+    /// uncertain.
     pub fn spares(self, node: NodeId, medium: &Medium) -> bool {
         match (self, medium) {
             (_, Medium::Memory) => false,
@@ -53,7 +54,7 @@ pub(crate) fn labelled_target(labels: &Labels) -> Option<BackupTarget> {
 }
 
 /// Whether the catalog shows that data on `node` would be lost together with its backups in
-/// `target`. Only the node itself can judge a directory.
+/// `target`. Only the node itself can assess a directory.
 pub fn is_beside(state: &ClusterState, node: &Node, target: &BackupTarget) -> bool {
     let BackupTarget::Volume { node: named, name, .. } = target else { return false };
     let local = state.volumes().local(name, node.id);

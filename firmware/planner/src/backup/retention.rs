@@ -26,8 +26,8 @@ pub fn next_sequence(stored: &[BackupName], volume: VolumeId) -> u64 {
     own.map(|name| name.sequence).max().unwrap_or(0).saturating_add(1)
 }
 
-/// The backups to delete so that a volume's newest `keep` remain. The newest always remains.
-/// Legacy files never expire, because nothing says which volume wrote them.
+/// The backups to delete so that a volume's newest `keep` remain. The newest always remains. Legacy
+/// files never expire, because they do not record which volume wrote them.
 pub fn expired(stored: &[BackupName], volume: VolumeId, keep: usize) -> Vec<&BackupName> {
     let mut own: Vec<_> = stored.iter().filter(|name| name.volume == Some(volume)).collect();
     own.sort_by_key(|name| Reverse((name.sequence, name.taken_at)));

@@ -144,7 +144,7 @@ fn a_restored_volume_inherits_its_backup_until_it_has_its_own() {
     let mut labels = Labels::new();
     assert_eq!(latest(&candidates(&stored), id(2), &Lineage::of(&labels)), None);
     for lost in 1..20 {
-        // The owner chose the older backup, and the newer one must not take its place.
+        // The administrator chose the older backup, and the newer one must not take its place.
         Lineage::extend(&mut labels, Some(id(lost)), Some(&stored[0]));
         assert_eq!(latest(&candidates(&stored), id(lost + 1), &Lineage::of(&labels)), Some(0));
     }

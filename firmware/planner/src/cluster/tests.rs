@@ -11,7 +11,7 @@ use crate::{
     world::{MIB, World, id, spec, status},
 };
 
-/// One thing that happens to a cluster.
+/// A random event in a cluster.
 #[derive(Debug, Clone)]
 enum Happening {
     Create(u32, u64, bool),
@@ -137,13 +137,13 @@ proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig { cases: 300, ..Default::default() })]
 
     #[test]
-    fn whatever_happens_the_plan_converges_and_all_of_it_is_accepted(
+    fn plans_converge_and_are_accepted_after_any_events(
         happenings in prop::collection::vec(happening(), 1..60)
     ) {
         let mut world = World::new(5);
         for happening in happenings {
             happen(&mut world, happening);
-            // Panics if a command is rejected, or if planning does not end.
+            // Panics if a command is rejected, or if planning does not converge.
             world.settle();
             assert_fits(&world);
         }
@@ -179,7 +179,7 @@ proptest! {
             world.change_node(board, |spec| spec.availability = Availability::Active);
             world.label(board, "ssd", "true");
         }
-        // The longer nothing has happened, the longer the next step.
+        // The time step grows while the cluster is idle.
         let (end, mut step) = (world.now + Duration::from_secs(400), Duration::ZERO);
         while world.now < end {
             let before = world.state.clone();
@@ -212,7 +212,7 @@ proptest! {
 }
 
 #[test]
-fn a_plan_is_never_longer_than_an_entry_may_be() {
+fn a_plan_never_exceeds_the_entry_limit() {
     let mut world = World::new(2);
     for index in 0..12 {
         world.create(spec(&format!("s{index}"), limits::REPLICAS));
@@ -257,7 +257,7 @@ fn the_same_arguments_give_the_same_plan() {
 }
 
 #[test]
-fn a_plan_after_one_task_has_failed_looks_at_that_slot_alone() {
+fn a_task_failure_replans_only_its_slot() {
     let mut world = World::new(3);
     let [web, _] = ["web", "other"].map(|name| world.create(spec(name, 30)));
     world.live();

@@ -36,7 +36,7 @@ fn millis(milliseconds: u64) -> Duration {
 }
 
 #[test]
-fn a_lone_board_founds_after_the_whole_time() {
+fn a_lone_node_bootstraps_at_the_deadline() {
     let me = node(7_000);
     let until = FOUND_AFTER;
     let ask = |elapsed| decide(me, &ClusterStatus::Seeking, elapsed, &BTreeMap::new());
@@ -81,7 +81,7 @@ fn a_member_is_joined_at_once() {
 }
 
 #[test]
-fn a_member_that_refused_is_asked_after_the_others() {
+fn a_member_that_refused_is_tried_last() {
     let cluster = facts(5, 0, false);
     let refusing = Neighbour { refusals: 1, ..member(cluster) };
     let worker = Neighbour { is_manager: false, ..member(cluster) };
@@ -143,7 +143,7 @@ fn a_member_leaves_the_decision_to_its_leader_while_it_has_one() {
 }
 
 #[test]
-fn three_boards_on_a_good_network_are_one_cluster_within_four_seconds() {
+fn three_nodes_on_a_good_network_form_a_cluster_within_four_seconds() {
     for seed in 0..200 {
         let mut ether = Ether::new(seed, 3, Weather::GOOD);
         ether.run_until(millis(4_000));

@@ -4,7 +4,7 @@ use bramble_cluster::{ClusterState, NodeId, NodeState, Replication, ReplicationP
 
 use crate::why::words::because;
 
-/// What a replicated volume is doing.
+/// The current state of a replicated volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
     /// Two reachable copies are in sync.

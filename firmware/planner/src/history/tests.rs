@@ -23,7 +23,7 @@ fn end_often(world: &mut World, service: ServiceId, times: usize) {
 }
 
 #[test]
-fn of_each_slot_the_newest_ended_tasks_are_kept() {
+fn each_slot_keeps_its_newest_terminal_tasks() {
     let (mut world, service) = limited(3);
     end_often(&mut world, service, 6);
     let slot = world.claims(service)[0].slot;
@@ -37,11 +37,11 @@ fn of_each_slot_the_newest_ended_tasks_are_kept() {
     let oldest = ended.iter().min().copied().unwrap();
     end_often(&mut world, service, 1);
     ended = world.state.tasks_of(service).map(|task| task.created).collect();
-    assert!(!ended.contains(&oldest), "the oldest goes first");
+    assert!(!ended.contains(&oldest), "the oldest is pruned first");
 }
 
 #[test]
-fn no_history_is_kept_if_none_is_wanted() {
+fn a_zero_limit_keeps_no_history() {
     let (mut world, service) = limited(0);
     end_often(&mut world, service, 2);
     assert_eq!(world.state.tasks().len(), 2);
@@ -51,7 +51,7 @@ fn no_history_is_kept_if_none_is_wanted() {
 }
 
 #[test]
-fn a_failing_roll_out_is_noticed_even_without_history() {
+fn a_failing_rollout_is_detected_even_without_history() {
     let (mut world, service) = limited(0);
     world.change_task(service, |task| task.force_update = 1);
     world.settle();

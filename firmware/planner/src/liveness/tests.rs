@@ -31,7 +31,7 @@ fn a_node_is_down_exactly_at_the_heartbeat_timeout() {
     world.pass(DOWN_AFTER - Duration::from_millis(1));
     let plan = world.plan();
     assert!(plan.is_empty());
-    assert_eq!(plan.wake_at, Some(last_heard + DOWN_AFTER), "it asks to be woken in time");
+    assert_eq!(plan.wake_at, Some(last_heard + DOWN_AFTER), "a wake-up is scheduled");
     world.pass(Duration::from_millis(1));
     world.settle();
     assert_eq!(world.node_state(2), NodeState::Down);
@@ -52,7 +52,7 @@ fn a_heartbeat_makes_a_node_ready_again() {
 }
 
 #[test]
-fn a_cut_session_alone_does_not_make_a_node_down() {
+fn a_lost_session_alone_does_not_mark_a_node_down() {
     let mut world = World::new(2);
     world.heard.contacts.get_mut(&id(2)).unwrap().is_connected = false;
     world.pass(HEARTBEAT);
@@ -96,7 +96,7 @@ fn heartbeats_from_an_earlier_term_are_ignored() {
 }
 
 #[test]
-fn a_node_without_a_session_yet_is_not_called_down() {
+fn a_node_without_a_session_yet_is_not_marked_down() {
     let mut world = World::new(1);
     world.apply(vec![bramble_cluster::Command::AdmitNode(Box::new(crate::world::admission(2)))]);
     world.pass(LEADER_GRACE * 10);
@@ -105,7 +105,7 @@ fn a_node_without_a_session_yet_is_not_called_down() {
 }
 
 #[test]
-fn the_leader_never_calls_its_own_node_down() {
+fn the_leader_never_marks_its_own_node_down() {
     let mut world = World::new(2);
     world.lose(1);
     world.settle();

@@ -57,14 +57,14 @@ fn dead_nodes_do_not_raise_the_voter_count() {
         world.settle();
     }
     assert_eq!(world.heard.voters.len(), 5, "they may be back soon");
-    assert!(world.plan().wake_at.is_some(), "somebody looks again");
+    assert!(world.plan().wake_at.is_some(), "a wake-up is scheduled");
     world.pass(DEAD_AFTER);
     world.settle();
     assert_eq!(world.heard.voters, ids(&[1, 2, 3]));
     world.lose(3);
     world.pass(DEAD_AFTER);
     world.settle();
-    assert_eq!(world.heard.voters, ids(&[1, 2, 3]), "three stay three");
+    assert_eq!(world.heard.voters, ids(&[1, 2, 3]), "three voters remain");
     for number in 3..=7 {
         world.hear(number);
     }
@@ -81,7 +81,7 @@ fn a_down_voter_stays_without_a_replacement() {
 }
 
 #[test]
-fn a_cluster_grows_to_three_voters_only_when_three_are_there() {
+fn a_cluster_grows_to_three_voters_only_when_three_nodes_are_ready() {
     let mut world = World::new(2);
     world.apply(vec![Command::AdmitNode(Box::new(admission(3)))]);
     world.settle();
@@ -106,7 +106,7 @@ fn membership_changes_never_lose_quorum() {
     world.apply(vec![Command::AdmitNode(Box::new(admission(4)))]);
     world.hear(4);
     let plan = world.step();
-    assert_eq!(plan.voters, None, "one of three can not decide it");
+    assert_eq!(plan.voters, None, "one of three is not a quorum");
 }
 
 #[test]
@@ -121,11 +121,11 @@ fn a_pinned_manager_votes_and_a_pinned_worker_does_not() {
     assert_eq!(world.heard.voters, ids(&[1, 2, 3]));
     world.change_node(1, |spec| spec.role = Some(Role::Worker));
     world.settle();
-    assert_eq!(world.heard.voters, ids(&[2]), "only two are left that may");
+    assert_eq!(world.heard.voters, ids(&[2]), "only two nodes may vote");
 }
 
 #[test]
-fn two_boards_vote_both_only_if_a_person_pins_both() {
+fn two_nodes_both_vote_only_if_both_are_pinned() {
     let mut world = World::new(2);
     for board in [1, 2] {
         world.change_node(board, |spec| spec.role = Some(Role::Manager));
@@ -165,7 +165,7 @@ fn voters_do_not_change_for_no_reason() {
 }
 
 #[test]
-fn a_node_that_leaves_hands_its_vote_to_another_while_it_is_still_there() {
+fn a_departing_voter_is_replaced_before_it_leaves() {
     let mut world = World::new(2);
     world.apply(vec![Command::LetNodeGo { id: id(1) }]);
     assert_eq!(world.step().voters, Some(ids(&[2])));
@@ -175,7 +175,7 @@ fn a_node_that_leaves_hands_its_vote_to_another_while_it_is_still_there() {
     }
     world.settle();
     world.apply(vec![Command::LetNodeGo { id: id(2) }]);
-    assert_eq!(world.step().voters, Some(ids(&[1])), "two are needed to agree, and two are there");
+    assert_eq!(world.step().voters, Some(ids(&[1])), "the two live voters form a quorum");
     let mut world = World::new(4);
     world.apply(vec![Command::LetNodeGo { id: id(2) }]);
     world.settle();

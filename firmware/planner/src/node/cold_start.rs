@@ -49,7 +49,7 @@ pub struct ColdStart {
 }
 
 impl ColdStart {
-    /// `was_confirmed` says whether a quorum has confirmed the node since it booted.
+    /// `was_confirmed` is whether a quorum has confirmed the node since it booted.
     pub fn new(node: NodeId, saved: ColdStartRecord, was_confirmed: bool, now: Timestamp) -> Self {
         let offline = (!was_confirmed && !saved.tasks.is_empty())
             .then(|| Offline::new(&saved, now + COLD_START_AFTER));
@@ -136,7 +136,7 @@ impl ColdStart {
         self.is_settled() && self.saved.tasks.is_empty() && self.wanted.tasks.is_empty()
     }
 
-    /// What the node does next: [`plan_node`] under this module's rules.
+    /// Runs [`plan_node`] under this module's rules.
     pub fn plan(
         &mut self,
         assignment: &Assignment,

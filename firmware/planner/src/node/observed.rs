@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bramble_cluster::{AssignedTask, TaskId, TaskSpec, TaskState, Timestamp};
 
-/// What a node knows of its own tasks and of its leader.
+/// A node's view of its own tasks and its leader.
 ///
-/// All instants are read from one clock of this node that never jumps.
+/// All timestamps come from the node's monotonic clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Observed {
-    /// The tasks of which there is anything here, by id.
+    /// The tasks that have any local state, by ID.
     pub tasks: BTreeMap<TaskId, ObservedTask>,
     /// The *send* time of the last heartbeat that a leader acknowledged, minus the quorum age in
     /// that response. `None` if there was none since the agent started, which counts as
@@ -25,12 +25,12 @@ pub struct Observed {
 pub struct ObservedTask {
     /// The container's life cycle phase.
     pub phase: Phase,
-    /// What was last reported of it in this session. A new session starts without.
+    /// The task's last report in this session. A new session resets it.
     pub reported: Option<Reported>,
     /// The health check status of a running container.
     pub health: Health,
-    /// What it runs, as last assigned: its stop signal, grace period and partition rule hold even
-    /// when the assignment no longer names it. `None` if that is not known any more.
+    /// The last assigned spec, if still known. Its stop signal, grace period and partition policy
+    /// apply even after the task leaves the assignment.
     pub spec: Option<Arc<TaskSpec>>,
 }
 
@@ -57,12 +57,12 @@ pub enum Phase {
     /// The task has no local state.
     #[default]
     Nothing,
-    /// Its image is being fetched, its file system being made.
+    /// Its image is being fetched, or its root file system created.
     Preparing {
         /// When this phase began.
         since: Timestamp,
     },
-    /// It may start.
+    /// It is ready to start.
     Prepared {
         /// When this phase began.
         since: Timestamp,
@@ -86,47 +86,47 @@ pub enum Phase {
         /// When this phase began.
         at: Timestamp,
     },
-    /// Its container runs.
+    /// Its container is running.
     Running {
-        /// The container's first process.
+        /// The PID of the container's main process.
         pid: u32,
         /// The start time.
         started_at: Timestamp,
     },
-    /// Its container was asked to stop and has not ended yet.
+    /// Its container was signalled and has not exited yet.
     Stopping {
-        /// The container's first process.
+        /// The PID of the container's main process.
         pid: u32,
         /// The start time.
         started_at: Timestamp,
         /// When the stop signal was sent.
         signalled_at: Timestamp,
-        /// When it was last killed, if it was.
+        /// When SIGKILL was last sent, if ever.
         killed_at: Option<Timestamp>,
         /// The reason.
         reason: StopReason,
     },
-    /// Its container ended.
+    /// Its container has exited.
     Ended {
-        /// The exit code; 128 + n if signal n ended it.
+        /// The exit code; 128 + n if signal n killed it.
         exit_code: i32,
         /// Whether it was OOM-killed.
         is_out_of_memory: bool,
         /// The exit time.
         at: Timestamp,
-        /// Why it was asked to stop, if it was.
+        /// The reason for the stop, if one was requested.
         stopped_for: Option<StopReason>,
     },
     /// Its resources are being removed.
     Removing,
 }
 
-/// Why a container was asked to stop.
+/// The reason for stopping a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StopReason {
-    /// The leader wants it stopped, or no longer knows it.
+    /// The leader requested the stop, or no longer assigns the task.
     Ordered,
-    /// The node is cut off from the quorum, and the task must not run twice.
+    /// The node is partitioned from the quorum, and the task must not run twice.
     CutOff,
     /// Its health check failed.
     Unhealthy,

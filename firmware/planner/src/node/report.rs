@@ -20,7 +20,7 @@ impl Planning<'_> {
             !reported.is_acknowledged && self.has_come(reported.at + REPORT_AGAIN_AFTER)
         });
         if is_due {
-            // Unless it is acknowledged by then, it is due again.
+            // Retry unless the report is acknowledged by then.
             self.wake_at(self.now + REPORT_AGAIN_AFTER);
             self.plan.reports.push(TaskReport { id: order.id, status });
         }

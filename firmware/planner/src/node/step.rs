@@ -108,12 +108,12 @@ impl Planning<'_> {
         self.now >= self.cut_off_at()
     }
 
-    /// When the node counts itself as cut off, if it is not confirmed again before.
+    /// When the node considers itself partitioned, unless it is confirmed again first.
     fn cut_off_at(&self) -> Timestamp {
         self.observed.confirmed_at.map_or(self.now, |confirmed_at| confirmed_at + CUT_OFF_AFTER)
     }
 
-    /// When a task that must not run twice is killed, if the node is not confirmed again before.
+    /// When at-most-once tasks are killed, unless the node is confirmed again first.
     fn kill_at(&self, begun_at: Timestamp) -> Timestamp {
         const PATIENCE: Duration =
             CUT_OFF_KILL_AFTER.checked_sub(CUT_OFF_AFTER).expect("the kill comes after the signal");

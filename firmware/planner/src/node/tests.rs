@@ -63,7 +63,7 @@ fn assignment(tasks: Vec<AssignedTask>) -> Assignment {
     }
 }
 
-/// A node in touch with its leader that knows this much of task 1.
+/// The observations of a connected node with task 1 in the given state.
 fn observed(phase: Phase) -> Observed {
     let task =
         ObservedTask { phase, spec: Some(spec(OnPartition::Keep)), ..ObservedTask::default() };
@@ -124,7 +124,7 @@ fn all_phases() -> Vec<Phase> {
 }
 
 #[test]
-fn a_wanted_task_is_prepared_then_started_and_then_left_alone() {
+fn an_assigned_task_is_prepared_and_started_once() {
     let plan = |phase| actions(Some(order(1, DesiredState::Running, TaskState::Assigned)), phase);
     assert_eq!(plan(Phase::Nothing), [NodeAction::Prepare(id(1))]);
     assert_eq!(plan(Phase::Prepared { since: NOW }), [NodeAction::Start(id(1))]);
@@ -136,7 +136,7 @@ fn a_wanted_task_is_prepared_then_started_and_then_left_alone() {
 }
 
 #[test]
-fn an_unwanted_task_stops_and_keeps_its_container() {
+fn a_shut_down_task_stops_and_keeps_its_container() {
     for desired in [DesiredState::Shutdown, DesiredState::Remove] {
         let plan = |phase| actions(Some(order(1, desired, TaskState::Running)), phase);
         assert_eq!(plan(Phase::Preparing { since: NOW }), [NodeAction::Remove(id(1))]);
@@ -170,7 +170,7 @@ fn nothing_is_touched_before_the_first_assignment() {
 }
 
 #[test]
-fn a_container_is_killed_when_its_grace_period_is_over_and_again_if_that_did_not_help() {
+fn sigkill_follows_the_grace_period_and_is_retried() {
     let assignment = assignment(vec![order(1, DesiredState::Shutdown, TaskState::Running)]);
     let plan = |killed_at, now| plan_node(&assignment, &observed(stopping(killed_at)), now);
 
@@ -207,7 +207,7 @@ fn a_task_that_the_cluster_counts_as_ended_must_not_run() {
 }
 
 #[test]
-fn a_container_lost_with_the_power_does_not_run_again() {
+fn a_container_lost_in_a_power_cut_does_not_run_again() {
     for state in [TaskState::Starting, TaskState::Running] {
         let assignment = assignment(vec![order(1, DesiredState::Running, state)]);
         let plan = plan_node(&assignment, &observed(Phase::Nothing), NOW);
@@ -228,7 +228,7 @@ fn exits_map_to_task_states() {
     let report = |phase, desired| {
         let assignment = assignment(vec![order(1, desired, TaskState::Running)]);
         let mut plan = plan_node(&assignment, &observed(phase), NOW);
-        plan.reports.pop().expect("an ending is reported").status
+        plan.reports.pop().expect("an exit is reported").status
     };
     let running = DesiredState::Running;
     assert_eq!(report(ended(0, None), running).state, TaskState::Complete);
@@ -298,7 +298,7 @@ fn the_agent_is_woken_to_repeat_a_report_that_was_lost() {
 }
 
 #[test]
-fn a_node_cut_off_from_the_quorum_starts_nothing_new() {
+fn a_partitioned_node_starts_no_tasks() {
     let assignment = assignment(vec![order(1, DesiredState::Running, TaskState::Assigned)]);
     for phase in [Phase::Nothing, Phase::Prepared { since: NOW }] {
         let plan = |now| plan_node(&assignment, &observed(phase.clone()), now).actions.len();
@@ -370,7 +370,7 @@ fn a_withheld_task_neither_starts_nor_stops() {
 }
 
 #[test]
-fn a_stop_with_a_long_grace_period_is_cut_short_when_the_node_is_cut_off() {
+fn a_partition_shortens_a_long_grace_period() {
     let order = AssignedTask { desired: DesiredState::Shutdown, ..bound_order(TaskState::Running) };
     let killed = NOW + CUT_OFF_KILL_AFTER;
     let observed = bound(observed(stopping(None)), Some(NOW));
@@ -386,7 +386,7 @@ fn exclusive_tasks_stop_without_quorum_confirmation() {
 }
 
 #[test]
-fn assignments_of_deposed_leaders_and_overtaken_ones_are_refused() {
+fn reordered_assignments_and_those_of_deposed_leaders_are_rejected() {
     let generation = |term, version| Generation { term, version: Version(version) };
     assert!(is_newer(generation(1, 1), Generation::default()));
     assert!(is_newer(generation(2, 7), generation(2, 6)));

@@ -141,14 +141,14 @@ pub fn lacks_tables(dump: &[u8]) -> bool {
         && !CONTENTS.iter().any(|mark| text.contains(mark))
 }
 
-/// What a line on a restore command's standard error means.
+/// The classification of a line on a restore command's standard error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Diagnostic {
     /// A statement failed. `psql` exits with 0 even then.
     Error,
     /// Like [`Self::Error`], but the line quotes the dump, which may hold secrets.
     QuotedError,
-    /// A statement failed because the database already was as the dump wanted it.
+    /// A statement failed because the database was already in the requested state.
     Harmless,
     /// Anything else.
     Other,

@@ -74,7 +74,7 @@ pub(super) fn slot_volume<'a>(
         .filter(|volume| !volume.copy.is_shared)
 }
 
-/// The volume that a name means now.
+/// The volume that a name currently resolves to.
 pub(super) fn current<'a>(
     state: &'a ClusterState,
     name: &str,

@@ -46,7 +46,7 @@ pub enum Destination {
 pub struct RestorePlanner<'a> {
     /// The state with the services that will use the data, even if they do not exist yet.
     state: &'a ClusterState,
-    /// The node for new volumes, if the owner chose one.
+    /// The node for new volumes, if the administrator chose one.
     node: Option<NodeId>,
     placed: Vec<RestorePart>,
 }

@@ -71,7 +71,7 @@ impl Progress<'_> {
         tasks.any(|task| may_run(task)).then(|| Next::Wait(format!("stopping {}", self.subject())))
     }
 
-    /// The next job of a phase. The restore goes on only while all of its nodes are up.
+    /// The next job of a phase. The restore continues only while all of its nodes are up.
     pub(super) fn advance(&self, action: PartAction) -> Option<Next> {
         for part in self.operation.parts() {
             let Some(since) = self.unavailable_since(part) else { continue };

@@ -183,7 +183,7 @@ impl Simulation {
         self.world.live();
     }
 
-    /// Does what a node does, and returns whether that succeeded.
+    /// Simulates a node's job, and returns whether it succeeded.
     fn do_job(&mut self, index: usize, action: PartAction) -> bool {
         let part = self.operation().parts()[index].clone();
         match (action, self.staged.get_mut(&index)) {

@@ -79,7 +79,7 @@ pub fn plan_rollback(
     Ok(Operation { phase: Phase::Undoing, ..coverage::operation(state, work) })
 }
 
-/// The health warning of an update that waits for the owner.
+/// The health warning of an update that waits for the administrator.
 pub fn question(operation: &Operation) -> Option<String> {
     let work = operation.update()?;
     Some(format!(

@@ -1,4 +1,4 @@
-//! Global services: one task on every node that their constraints allow.
+//! Global services: one task on every node that meets their constraints.
 
 use std::collections::BTreeMap;
 

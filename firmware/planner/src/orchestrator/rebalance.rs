@@ -46,7 +46,7 @@ pub(crate) fn improve<'a>(
         }
         let Some((to, gains)) = counts.as_ref().and_then(|counts| gains(view, service, counts))
         else {
-            // Failures are forgotten as time passes.
+            // Failures expire over time.
             if counts.is_none_or(|counts| counts.failures.iter().all(|count| *count == 0)) {
                 balanced.insert(*id);
             }
@@ -84,7 +84,7 @@ struct Move<'a> {
     gain: rank::Gain,
 }
 
-/// Whether the last move is over and cooled down, and no slot is between two tasks.
+/// Whether the last move and its cooldown have finished, and no task is being replaced.
 fn is_calm(view: &View<'_>, draft: &mut Draft<'_>) -> bool {
     let last = view.tally.moved.keys().next_back().copied();
     if last.is_some_and(|last| !draft.is_due(last + REBALANCE_COOL_DOWN)) {
@@ -119,7 +119,7 @@ fn gains(
     task_counts: &TaskCounts,
 ) -> Option<(usize, Vec<Option<rank::Gain>>)> {
     let spread = rank::spread(view, &service.spec.task.placement, &task_counts.claims);
-    // Where the scheduler would put one more; it decides again when the task is created.
+    // The node that the scheduler would choose. It decides again when the task is created.
     let demand = Demand::new(view, service, &service.spec.task, Slot::Replica(0), task_counts);
     let to = spread.best(&view.boards, &demand, task_counts)?;
     let gain = |from: usize| {
@@ -130,7 +130,7 @@ fn gains(
     is_worth.then(|| (to, gains.collect()))
 }
 
-/// The task of a service whose move gains most.
+/// The task whose move improves the service's spread most.
 fn best_move<'a>(
     view: &View<'a>,
     service: &'a Service,
@@ -151,7 +151,7 @@ fn best_move<'a>(
     best
 }
 
-/// The task of a slot, if it runs and is the only one.
+/// A slot's task, if it is running and is the only one.
 fn settled<'a>(tasks: &[&'a Task]) -> Option<&'a Task> {
     let mut claims = tasks.iter().filter(|task| task.desired == DesiredState::Running);
     let task = claims.next().filter(|task| task.status.state == TaskState::Running)?;

@@ -57,11 +57,11 @@ fn surplus<'t, 'a>(
     wanted: usize,
 ) -> Vec<&'t [&'a Task]> {
     if service.spec.task.writes_data() && !service.spec.may_leave_volumes() {
-        // The highest slots go, so that scaling up and down again returns to the same data.
+        // Remove the highest slots, so that scaling up and down again returns to the same data.
         return slots.split_off(wanted);
     }
     let mut victims = Vec::new();
-    // The last of `slots` goes first.
+    // The last of `slots` is removed first.
     slots
         .sort_by_key(|tasks| (runs_on(view, tasks).is_none(), tasks.first().map(|task| task.slot)));
     while slots.len() > wanted && slots.last().is_some_and(|tasks| runs_on(view, tasks).is_none()) {
@@ -92,7 +92,7 @@ fn surplus<'t, 'a>(
     victims
 }
 
-/// The node on which a slot's newest claim runs, if it does.
+/// The node of a slot's newest claim, if that task is running.
 fn runs_on(view: &View<'_>, tasks: &[&Task]) -> Option<usize> {
     let claim = tasks.iter().rev().find(|task| task.desired == DesiredState::Running)?;
     index_of(&view.boards, claim.node.filter(|_| claim.status.state == TaskState::Running)?)

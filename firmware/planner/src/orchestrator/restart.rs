@@ -21,12 +21,12 @@ pub(super) fn reconcile<'a>(service: &'a Service, task: &'a Task, draft: &mut Dr
     }
 }
 
-/// Whether another task will follow one that ended.
+/// Whether an exited task will be replaced.
 pub(super) fn is_retried(task: &Task) -> bool {
     after(task).is_some()
 }
 
-/// When another task follows one that ended; `None` if none does.
+/// When an exited task will be replaced; `None` if never.
 pub(crate) fn next_at(task: &Task) -> Option<Timestamp> {
     after(task).map(|(at, _)| at)
 }
@@ -44,7 +44,7 @@ fn after(task: &Task) -> Option<(Timestamp, Restarts)> {
         _ if policy.condition == RestartCondition::None => return None,
         _ => {}
     }
-    // A power cut or a partition is not an attempt of the program.
+    // A power cut or a partition does not count as a restart attempt.
     let is_attempt = task.status.state != TaskState::Shutdown;
     let mut restarts = if is_attempt { count(task, policy)? } else { task.restarts };
     let run = task.started_at.map_or(Duration::ZERO, |started| ended.since(started));
@@ -60,9 +60,9 @@ fn after(task: &Task) -> Option<(Timestamp, Restarts)> {
     Some((ended + delay, restarts))
 }
 
-/// Counts one more restart within the policy's window; `None` if there were enough.
+/// Counts a restart in the policy's window; `None` if the attempts are exhausted.
 ///
-/// The window is counted from its first restart on, and a new one begins after it.
+/// A window starts at its first restart. After it expires, the next restart starts a new one.
 fn count(task: &Task, policy: &RestartPolicy) -> Option<Restarts> {
     let mut restarts = task.restarts;
     let ended = task.status.since;

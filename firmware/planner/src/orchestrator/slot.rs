@@ -15,7 +15,7 @@ use crate::{
     volumes::replication::delays_drain,
 };
 
-/// Why a task can not stay on its node.
+/// Why a task cannot stay on its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Departure {
     Drained,
@@ -95,10 +95,10 @@ fn settle_return(
     is_stop_first
 }
 
-/// Why the next task of a slot is created, unless the last one ended by itself.
+/// The cause to record for a slot's next task, unless that is a restart.
 ///
-/// It is a part of the rollout if one goes on and the slot is empty, or if the rollout's own task
-/// was lost before it ran. The slot counts as busy then until a task runs there.
+/// The task belongs to the rollout if one is in progress and the slot is empty, or if the rollout's
+/// own task was lost before it ran. The slot then counts as busy until a task runs in it.
 pub(super) fn cause_after(service: &Service, latest: &Task, is_taken: bool) -> TaskCause {
     let is_unfinished = latest.cause == TaskCause::Updated
         && latest.spec_version == service.spec_version
@@ -139,7 +139,7 @@ fn move_if_needed<'a>(
     }
 }
 
-/// Decides between a successor and those that it should replace.
+/// Decides between a successor and its predecessors.
 pub(super) fn settle<'a>(
     view: &View<'a>,
     service: &'a Service,
@@ -197,10 +197,10 @@ fn is_in_the_way(view: &View<'_>, newest: &Task, elder: &Task) -> bool {
         .is_some_and(|board| filter::fits_in_place_of(board, &newest.spec, &elder.spec))
 }
 
-/// Why a task can not stay where it is, if so.
+/// The reason why a task must leave its node, if any.
 fn departure(view: &View<'_>, service: &Service, task: &Task) -> Option<Departure> {
     if service.spec.mode.is_global() {
-        // Where global tasks belong is decided for each node as a whole.
+        // Global services are reconciled per node instead.
         return None;
     }
     let board = view.board_of(task)?;
@@ -216,7 +216,7 @@ fn departure(view: &View<'_>, service: &Service, task: &Task) -> Option<Departur
     (!is_fit).then_some(Departure::Displaced)
 }
 
-/// While a rollout goes on, it decides when tasks follow changed constraints.
+/// A rollout in progress controls when tasks move to meet changed constraints.
 fn is_rolling(service: &Service) -> bool {
     service.update_status.as_ref().is_some_and(|status| {
         !matches!(status.state, UpdateState::Completed | UpdateState::RollbackCompleted)

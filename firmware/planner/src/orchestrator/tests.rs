@@ -33,7 +33,7 @@ fn a_service_gets_its_replicas_spread_evenly_in_one_round() {
 }
 
 #[test]
-fn scaling_up_fills_the_lowest_free_slots_where_there_is_least() {
+fn scaling_up_fills_the_lowest_free_slots_on_the_least_loaded_nodes() {
     let mut world = World::new(3);
     let service = world.create(spec("web", 4));
     world.live();
@@ -84,7 +84,7 @@ fn a_slot_scaled_away_and_back_is_filled_when_its_old_task_has_ended() {
 }
 
 #[test]
-fn the_tasks_of_a_removed_service_stop_and_are_forgotten() {
+fn the_tasks_of_a_removed_service_stop_and_are_deleted() {
     let mut world = World::new(2);
     let service = world.create(spec("web", 4));
     world.live();
@@ -187,7 +187,7 @@ fn a_drained_node_becomes_empty_even_if_there_is_no_other() {
 }
 
 #[test]
-fn a_drained_node_waits_only_so_long_for_a_successor_to_run() {
+fn a_drain_waits_a_limited_time_for_a_successor_to_run() {
     let mut world = World::new(2);
     let service = world.create(spec("web", 2));
     world.live();
@@ -266,14 +266,14 @@ fn a_removed_nodes_tasks_are_orphaned_and_replaced() {
 }
 
 #[test]
-fn tasks_are_given_up_when_their_node_was_down_for_a_day() {
+fn tasks_are_orphaned_when_their_node_is_down_for_a_day() {
     let mut world = World::new(2);
     let service = world.create(spec("web", 2));
     world.live();
     world.lose(2);
     world.live();
     let lost = world.state.tasks_on(id(2)).find(|task| task.service == service).unwrap().clone();
-    assert_eq!(lost.status.state, TaskState::Running, "nobody knows better");
+    assert_eq!(lost.status.state, TaskState::Running, "the last report stands");
     world.pass(ORPHAN_AFTER);
     world.live();
     assert_eq!(world.state.task(lost.id).unwrap().status.state, TaskState::Orphaned);
@@ -314,7 +314,7 @@ fn a_global_service_leaves_a_drained_node_and_comes_back() {
 }
 
 #[test]
-fn a_node_that_was_cut_off_goes_on_with_its_global_tasks() {
+fn global_tasks_continue_after_a_partition() {
     let mut world = World::new(2);
     let service = global(&mut world);
     world.live();
@@ -329,7 +329,7 @@ fn a_node_that_was_cut_off_goes_on_with_its_global_tasks() {
 }
 
 #[test]
-fn a_global_task_without_room_waits_and_says_why() {
+fn a_global_task_without_resources_waits_with_a_reason() {
     let mut world = World::new(2);
     let mut big = spec("big", 0);
     big.mode = ServiceMode::Global;
@@ -346,7 +346,7 @@ fn a_global_task_without_room_waits_and_says_why() {
 }
 
 #[test]
-fn a_task_that_ended_by_itself_is_replaced_after_a_tenth_of_a_second() {
+fn an_exited_task_is_replaced_after_a_tenth_of_a_second() {
     let mut world = World::new(2);
     let service = world.create(spec("web", 1));
     world.live();

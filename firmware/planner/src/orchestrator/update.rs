@@ -27,20 +27,20 @@ use crate::{
 /// The status message of a resumed rollout.
 const GOES_ON: &str = "update in progress";
 
-/// How far a rollout is.
+/// The progress of a rollout.
 #[derive(Debug, Default)]
 struct Progress<'t, 'a> {
     slots: u64,
     busy: u32,
-    /// Slots that are not busy and may yet fail or are yet to settle.
+    /// The slots that are not busy, but may still fail or have not converged.
     unsettled: u32,
     failed: u64,
     last_failed: Option<&'a Task>,
     dirty: Vec<(&'t [&'a Task], &'a Task)>,
 }
 
-/// Takes the rollout of a service one step on, if one is going on. Returns the nodes that have to
-/// fetch its image.
+/// Advances a service's rollout, if one is in progress. Returns the nodes that must fetch its
+/// image.
 pub(super) fn advance<'a>(
     view: &View<'a>,
     service: &'a Service,
@@ -127,7 +127,7 @@ fn replace<'a>(
     gate: &mut Gate<'_, 'a>,
     draft: &mut Draft<'a>,
 ) -> bool {
-    // Where nothing runs yet, nothing is in transition either.
+    // Slots with only an unassigned task do not count towards the parallelism.
     let (waiting, mut placed): (Vec<_>, Vec<_>) =
         progress.dirty.into_iter().partition(|(tasks, task)| {
             let is_beside = |other: &&&Task| other.id != task.id && draft.is_claim(other);
@@ -155,7 +155,7 @@ fn replace<'a>(
             Some(Readiness::Failed(_)) | None => {}
         }
         if newest.node.is_none() {
-            // It waits to replace a running task, and is no longer what the service wants.
+            // This pending successor of a running task is already outdated.
             draft.withdraw(newest);
         }
     }
@@ -287,7 +287,8 @@ fn look_at<'t, 'a>(
     let mut claims = tasks.iter().rev().filter(|task| draft.is_claim(task)).copied();
     let (newest, elder) = (claims.next(), claims.next());
     if is_away && newest.is_none_or(|newest| newest.node.is_some()) {
-        // Its volume is there: the others do not wait for it, but the end of the rollout does.
+        // The slot waits for its volume's node. That delays the rollout's completion, but not other
+        // slots.
         progress.unsettled += 1;
         return;
     }
@@ -317,8 +318,8 @@ fn look_at<'t, 'a>(
     }
 }
 
-/// Whether a task counts as a failure of the rollout that created it: it could not run, or ended
-/// within the monitored time.
+/// Whether a task counts as a failure of the rollout that created it: it could not start, or exited
+/// within the monitor period.
 fn has_failed(view: &View<'_>, task: &Task, config: &UpdateConfig) -> bool {
     // A rollback would interrupt a migration, and a pause would outlast a start that is only slow.
     if task.status.is_slow_start() {
@@ -326,7 +327,7 @@ fn has_failed(view: &View<'_>, task: &Task, config: &UpdateConfig) -> bool {
     }
     let has_ended_badly = match task.status.state {
         TaskState::Failed | TaskState::Rejected => true,
-        // Something that should keep running has ended.
+        // A long-running task has exited.
         TaskState::Complete => {
             task.spec.restart.condition == bramble_cluster::RestartCondition::Any
         }
@@ -341,7 +342,7 @@ fn is_over_ratio(progress: &Progress<'_, '_>, config: &UpdateConfig) -> bool {
     progress.failed.saturating_mul(1_000_000) > allowed
 }
 
-/// Replaces the task of a slot by one of the wanted specification.
+/// Replaces a slot's task with one that has the current spec.
 fn begin<'a>(
     view: &View<'a>,
     service: &'a Service,

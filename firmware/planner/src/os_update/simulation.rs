@@ -16,7 +16,7 @@ const NEW: &str = "0.2.0";
 /// The ticks that a node is unreachable, and then on trial.
 const BOOT_TICKS: usize = 3;
 
-/// What happens during one tick.
+/// An event during one tick.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Event {
     Nothing,

@@ -1,14 +1,14 @@
-//! What can be done about a problem: a button in the dashboard, and a command in the CLI.
+//! Remedies for problems: a button in the dashboard, and a command in the CLI.
 
 use bramble_cluster::Node;
 use serde::Serialize;
 
-/// One thing to do about a problem.
+/// An action that addresses a problem.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remedy {
-    /// What to do.
+    /// The action.
     pub action: Action,
-    /// The ID of the node, or the name of the other object, to do it to.
+    /// The action's target: a node's ID, or another object's name.
     pub target: String,
     /// The text of its button.
     pub label: String,

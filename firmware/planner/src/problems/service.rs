@@ -25,7 +25,7 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(600);
 /// The volumes of one service whose files are offered for editing.
 const EDITABLE_MAX: usize = 3;
 
-/// Why a slot does not work, most telling first.
+/// Why a slot does not work, most informative first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
     Ended,
@@ -221,7 +221,7 @@ impl<'a> Case<'a> {
         (condition.to_owned(), cause)
     }
 
-    /// A plain sentence to precede the scheduler's or registry's own words.
+    /// A plain sentence to precede the scheduler's or registry's own message.
     fn advice(&self, fault: Fault, task: &Task) -> &'static str {
         if fault != Fault::Waiting {
             ""

@@ -21,7 +21,7 @@ use crate::{
 /// A node keeps this much free beside its new images.
 const HEADROOM_BYTES: u64 = 512 << 20;
 
-/// What the nodes report about their disks.
+/// The disk usage that the nodes report.
 #[derive(Debug, Default)]
 pub struct Facts {
     /// The space that a volume or path needs, by node and name. A path that is absent has no entry.
@@ -32,7 +32,7 @@ pub struct Facts {
     pub free: BTreeMap<NodeId, u64>,
 }
 
-/// What happens to a volume or bind mount.
+/// The treatment of a volume or bind mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
     /// It gets two copies of this size.
@@ -56,7 +56,7 @@ pub struct Item {
     pub node: NodeId,
     /// The space that its files need.
     pub bytes: u64,
-    /// What happens to it.
+    /// Its treatment.
     pub action: Action,
 }
 
@@ -73,14 +73,14 @@ pub struct Plan {
     pub unavailable: Option<String>,
     /// The backup schedule and target that will apply.
     pub backup: Option<(String, String)>,
-    /// What keeps the stack from failing over.
+    /// The obstacles that keep the stack from failing over.
     pub ties: Vec<String>,
-    /// A node without room for the copies, and the bytes that it lacks.
+    /// A node without space for the copies, and the bytes that it lacks.
     pub shortage: Option<(NodeId, u64)>,
 }
 
-/// The volumes and paths of a stack that a user's word means: a name, a bind source, a relative
-/// directory or a path in a container.
+/// The volumes and paths of a stack that a user's argument selects: a name, a bind source, a
+/// relative directory or a path in a container.
 pub fn resolve(state: &ClusterState, stack: &str, word: &str) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     for service in state.services_of(stack) {

@@ -1,10 +1,10 @@
-//! What the loss of nodes does to replicated volumes.
+//! The effect of node failures on replicated volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{ClusterState, NodeId, Volume, VolumeId};
 
-/// What happens to a replicated volume that has a copy on a lost node.
+/// The outcome for a replicated volume that has a copy on a lost node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VolumeOutcome {
     /// Whether services can still write to it.

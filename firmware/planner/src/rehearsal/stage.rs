@@ -1,4 +1,4 @@
-//! A copy of the cluster on which plans are carried out at once.
+//! A copy of the cluster in which plans take effect immediately.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::{
     timing::{DOWN_AFTER, LEADER_GRACE, extended_timeout},
 };
 
-/// Plans that are carried out at most. The planner comes to its end long before.
+/// The maximum number of planning rounds. The planner converges long before that.
 const ROUNDS: usize = 200;
 
 /// The copied state and its leader's session data.
@@ -24,7 +24,7 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// The moment at which the nodes in `lost` are found to be down.
+    /// Starts at the moment when the nodes in `lost` are detected as down.
     pub(super) fn new(
         state: &ClusterState,
         voters: &BTreeSet<NodeId>,
@@ -51,7 +51,7 @@ impl Stage {
         Self { state: state.clone(), heard, now }
     }
 
-    /// Plans, and has the nodes do it, until nothing is left to do.
+    /// Plans and executes until the cluster converges.
     pub(super) fn play(&mut self) {
         for _ in 0..ROUNDS {
             let plan = plan_cluster(&self.state, &self.heard, self.now);

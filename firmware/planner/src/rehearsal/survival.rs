@@ -8,7 +8,7 @@ use bramble_cluster::{
 
 use super::{Rehearsal, is_current, left_behind, rehearse};
 
-/// What the loss of a node does to a service, from best to worst.
+/// The effect of a node's loss on a service, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
     /// It keeps running, or restarts elsewhere with its data.

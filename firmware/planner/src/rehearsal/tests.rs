@@ -31,7 +31,7 @@ fn with_volume(name: &str) -> ServiceSpec {
 }
 
 #[test]
-fn tasks_of_a_lost_node_move_as_they_would_and_the_cluster_is_as_it_was() {
+fn a_rehearsal_predicts_the_failover_without_changing_the_cluster() {
     let mut world = World::new(3);
     let web = world.create(spec("web", 3));
     let mut everywhere = spec("everywhere", 1);
@@ -53,7 +53,7 @@ fn tasks_of_a_lost_node_move_as_they_would_and_the_cluster_is_as_it_was() {
 }
 
 #[test]
-fn a_manager_that_is_down_already_is_not_counted_on() {
+fn an_already_down_manager_does_not_count_towards_quorum() {
     let mut world = World::new(3);
     assert_eq!(world.heard.voters.len(), 3);
     world.lose(3);
@@ -83,11 +83,11 @@ fn data_on_a_lost_node_is_named_and_its_service_waits_unless_it_may_leave() {
     let mut world = World::new(2);
     let service = world.create(with_volume("db"));
     world.live();
-    let node = world.claims(service)[0].node.expect("a board");
+    let node = world.claims(service)[0].node.expect("a node");
     let lost = BTreeSet::from([node]);
     let try_it =
         |world: &World| rehearse(&world.state, &[id(1), id(2)].into(), id(1), world.now, &lost);
-    // One of two managers is no majority.
+    // One of two managers is not a majority.
     let rehearsal = try_it(&world);
     assert!(!rehearsal.has_quorum && rehearsal.moves.is_empty());
     assert_eq!(rehearsal.waits[0].reason, "it cannot be rescheduled without a quorum");
@@ -162,7 +162,7 @@ fn a_crashed_service_still_depends_on_the_node_with_its_data() {
 
 proptest! {
     #[test]
-    fn a_service_that_is_said_to_survive_runs_after_the_loss(
+    fn a_service_predicted_to_survive_runs_after_the_loss(
         services in prop::collection::vec((1u32..4, 0u64..900, any::<bool>()), 1..5),
         lost in 2u128..4,
     ) {

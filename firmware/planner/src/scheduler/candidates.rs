@@ -20,7 +20,7 @@ use crate::view::{Board, View};
 pub(super) struct Candidates<'a> {
     spec: &'a TaskSpec,
     boards: Tournament<OwnKey>,
-    /// Why there are none, and how many tasks the plan had placed when that was found out.
+    /// The cached reason why no node fits, with the number of tasks placed when it was computed.
     explanation: Option<(usize, String)>,
 }
 
@@ -36,7 +36,7 @@ impl<'a> Candidates<'a> {
         std::ptr::eq(self.spec, spec) || self.spec == spec
     }
 
-    /// A node was given a task of the service.
+    /// Records that one of the service's tasks was placed on a node.
     pub(super) fn count(&mut self, index: usize) {
         self.boards.count(index, 1);
     }

@@ -1,4 +1,4 @@
-//! Keeps services on one node that find each other only there.
+//! Colocates services that can reach each other only on the same node.
 //!
 //! Colocation never makes a task wait for a node or leave its data. A service that cannot join its
 //! group runs apart, and moves once it can.

@@ -15,7 +15,7 @@ use crate::{
     volumes::location::Wait,
 };
 
-/// The label that names other services and what is to be true of them: `started`, `healthy`, `done`.
+/// The label that lists dependencies and their conditions: `started`, `healthy` or `done`.
 const DEPENDS_LABEL: &str = "bramble.depends-on";
 
 /// The services that a service depends on, or whose network it shares.
@@ -102,7 +102,7 @@ fn has_started(service: &Service, task: &Task) -> bool {
     task.started_at.is_some() && (task.created >= service.resumed || is_kept)
 }
 
-/// Whether a change of a service may matter to those that wait for it.
+/// Whether a change to a service may affect its dependents.
 pub(crate) fn may_be_met_by(change: &Change<'_, Service>) -> bool {
     change.alters(|service| {
         (&service.spec.name, service.spec.mode, service.spec_version, service.resumed)

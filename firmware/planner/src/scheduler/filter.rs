@@ -13,7 +13,7 @@ use crate::{
     view::{Board, View, host_ports, index_of},
 };
 
-/// Why a node can not take a task. The order is that of the explanation.
+/// Why a node cannot run a task. Explanations list the reasons in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Refusal<'a> {
     Down,
@@ -21,7 +21,7 @@ enum Refusal<'a> {
     Leaving,
     Drained,
     Paused,
-    /// The constraint with this index does not hold.
+    /// The constraint with this index is not met.
     Constraint(usize),
     Platform,
     /// The task stores data, and the node runs from memory.
@@ -30,7 +30,7 @@ enum Refusal<'a> {
     Device(usize),
     /// It has not mounted this disk or share.
     Disk(&'a str),
-    /// It can not be on an encrypted network of the task.
+    /// It cannot join one of the task's encrypted networks.
     Encryption,
     /// The slot's last task still uses its local volume there.
     Volume,
@@ -67,7 +67,7 @@ impl<'a> Demand<'a> {
         Self { service, spec, slot, occupied }
     }
 
-    /// The nodes that the slot may be on: all, or the one that it is named after.
+    /// The candidate nodes: all of them, or a global slot's own node.
     pub(super) fn boards(&self, boards: &[Board<'_>]) -> Range<usize> {
         match self.slot {
             Slot::Node(node) => index_of(boards, node).map_or(0..0, |index| index..index + 1),
@@ -75,7 +75,7 @@ impl<'a> Demand<'a> {
         }
     }
 
-    /// Whether a node can take it.
+    /// Whether a node can run the task.
     pub(super) fn fits(&self, boards: &[Board<'_>], index: usize, counts: &TaskCounts) -> bool {
         self.refusal(boards, index, counts).is_none()
     }
@@ -91,7 +91,7 @@ impl<'a> Demand<'a> {
         Some(clause(refusal, None, boards[index].free(), self.spec))
     }
 
-    /// Says in one line why no node takes it.
+    /// Explains in one line why no node can run the task.
     pub(super) fn explain(&self, view: &View<'_>, counts: &TaskCounts) -> String {
         let boards = &view.boards;
         let mut refused: BTreeMap<Refusal<'_>, (usize, Resources)> = BTreeMap::new();
@@ -112,7 +112,7 @@ impl<'a> Demand<'a> {
         format!("no suitable node: {}", parts.join(", "))
     }
 
-    /// Why a node can not take it; `None` if it can. A task and its successor count as one.
+    /// Why a node cannot run the task; `None` if it can. A task and its successor count as one.
     fn refusal<'b>(
         &self,
         boards: &[Board<'b>],
@@ -147,7 +147,7 @@ impl<'a> Demand<'a> {
     }
 }
 
-/// Whether a node has room for a task once the service's old task is gone from there.
+/// Whether a task would fit on a node once the service's old task there has stopped.
 pub(crate) fn fits_in_place_of(board: &Board<'_>, spec: &TaskSpec, old: &TaskSpec) -> bool {
     let free = board.free();
     let (new, old) = (&spec.resources, &old.resources);
@@ -240,7 +240,7 @@ pub fn unplaceable(state: &ClusterState, spec: &TaskSpec) -> Option<String> {
 }
 
 /// Whether a node [`meets`] a task's requirements and has mounted its disks. Disks come and go, so
-/// only `meets` may decide which node's files a path means.
+/// only `meets` may decide which node's files a path refers to.
 pub(crate) fn can_host(board: &Board<'_>, spec: &TaskSpec) -> bool {
     hindrance(board, spec).is_none()
 }
@@ -264,7 +264,7 @@ fn unfitness(node: &Node, spec: &TaskSpec) -> Option<Refusal<'static>> {
     missing.map(Refusal::Device)
 }
 
-/// Whether a node meets the constraints, is of a platform that a task is for, and has its devices.
+/// Whether a node meets a task's constraints, platforms and device requirements.
 pub fn meets(node: &Node, spec: &TaskSpec) -> bool {
     unfitness(node, spec).is_none()
 }
@@ -272,7 +272,7 @@ pub fn meets(node: &Node, spec: &TaskSpec) -> bool {
 fn holds(node: &Node, constraint: &Constraint) -> bool {
     let value = constraint.value.as_str();
     let description = &node.description;
-    // Letter case does not matter, as in Swarm.
+    // Comparisons are case-insensitive, as in Swarm.
     let is_equal = match constraint.attribute.as_str() {
         "node.id" => node.id.to_string().eq_ignore_ascii_case(value),
         "node.hostname" => node.has_name(value),
@@ -300,7 +300,7 @@ fn is_platform(node: &Node, wanted: &Platform) -> bool {
     is_os && is_architecture
 }
 
-/// One name for each architecture; kernels and container images differ in theirs.
+/// Normalizes an architecture name, because kernels and images use different ones.
 fn architecture(name: &str) -> &str {
     match name {
         "x86_64" => "amd64",
@@ -363,7 +363,7 @@ fn clause(refusal: Refusal<'_>, count: Option<usize>, free: Resources, spec: &Ta
     }
 }
 
-/// What of a node does not meet a constraint.
+/// Describes how a node fails a constraint.
 fn unmet(constraint: &Constraint, is_one: bool) -> String {
     let value = &constraint.value;
     let is_wanted = constraint.operator == ConstraintOperator::Equal;

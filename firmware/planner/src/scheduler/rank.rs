@@ -18,11 +18,11 @@ use crate::{
 /// The number of recent failures that lowers a node's rank.
 const FAILURES: u32 = 5;
 
-/// How the tasks of a service are spread over the groups of its preferences.
+/// The distribution of a service's tasks over its spread groups.
 #[derive(Debug)]
 pub(crate) struct Spread {
     pub(super) grouping: Rc<Grouping>,
-    /// By group.
+    /// The task count of each group.
     tasks: Vec<u32>,
 }
 
@@ -33,12 +33,12 @@ pub(crate) type OwnKey = (u32, u32, u32);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Gain(Reverse<usize>, u32);
 
-/// The level of a [`Gain`] in the tasks of the service.
+/// The [`Gain`] level for the service's task count per node.
 const SERVICE_LEVEL: usize = usize::MAX - 1;
-/// The level of a [`Gain`] in all tasks of the nodes.
+/// The [`Gain`] level for the total task count per node.
 const BOARD_LEVEL: usize = usize::MAX;
 
-/// Counts the groups, from how many tasks of the service each node has.
+/// Sums the service's per-node task counts by group.
 pub(crate) fn spread(view: &View<'_>, placement: &Placement, claims: &[u32]) -> Spread {
     let grouping = view.grouping(&placement.preferences);
     let boards = grouping.ends.iter().map(|[first, last]| &grouping.order[*first..=*last]);
@@ -46,7 +46,7 @@ pub(crate) fn spread(view: &View<'_>, placement: &Placement, claims: &[u32]) -> 
     Spread { grouping, tasks }
 }
 
-/// What to compare nodes by where there are no preferences.
+/// A node's sort key, ignoring spread preferences.
 pub(crate) fn own_key(index: usize, boards: &[Board<'_>], task_counts: &TaskCounts) -> OwnKey {
     let failures = task_counts.failures[index] / FAILURES;
     (failures, task_counts.claims[index], boards[index].tasks)
@@ -74,12 +74,12 @@ pub(super) fn holders_as_good(
 }
 
 impl Spread {
-    /// How many tasks of the service the groups of a node have.
+    /// The service's task count in each of a node's groups.
     fn groups(&self, index: usize) -> impl Iterator<Item = u32> {
         self.grouping.of(index).iter().map(|group| self.tasks[*group])
     }
 
-    /// Counts a task in (1) or out (-1) of a node's groups.
+    /// Adds a task to (1) or removes one from (-1) a node's groups.
     pub(super) fn count(&mut self, index: usize, step: i32) {
         for group in self.grouping.of(index) {
             self.tasks[*group] = self.tasks[*group].saturating_add_signed(step);
@@ -111,10 +111,10 @@ impl Spread {
         })
     }
 
-    /// How much better it is to have a task on one node instead of another; `None` if it is not.
+    /// The benefit of moving a task between two nodes; `None` if there is none.
     ///
-    /// One task more or less between two counts is the same spread the other way round: then the
-    /// next level decides. So a move never makes one level worse for the next one's sake.
+    /// If two counts differ by one, a move only swaps them, so the next level decides. A move
+    /// therefore never worsens one level to improve a later one.
     pub(crate) fn gain(
         &self,
         from: usize,

@@ -8,18 +8,18 @@ use crate::{
     view::{View, index_of},
 };
 
-/// Where the tasks of a service are, by node.
+/// A service's task counts, indexed by node.
 #[derive(Debug)]
 pub(crate) struct TaskCounts {
-    /// Those that should run.
+    /// Tasks that should be running.
     pub(crate) claims: Vec<u32>,
-    /// Those that have not ended.
+    /// Non-terminal tasks.
     pub(super) alive: Vec<u32>,
     /// Recently failed tasks with the current spec.
     pub(crate) failures: Vec<u32>,
     /// When the oldest of those failures stops counting.
     pub(crate) next_failure_expiry: Option<Timestamp>,
-    /// The slots that this plan has given a node, in their order.
+    /// The slots that this plan has assigned to a node, sorted by slot.
     pub(super) added: Vec<(Slot, usize)>,
 }
 
@@ -27,7 +27,7 @@ impl TaskCounts {
     pub(crate) fn of(view: &View<'_>, service: &Service) -> Self {
         let (boards, tally) = (&view.boards, view.tally.service(service.id));
         let place = |task: &Task| index_of(boards, task.node?);
-        // Both are in the order of the nodes' ids.
+        // Both lists are sorted by node ID.
         let (mut claims, mut index) = (vec![0; boards.len()], 0);
         for (node, count) in &tally.claims {
             index += boards[index..].iter().take_while(|board| board.id < *node).count();
@@ -56,7 +56,7 @@ impl TaskCounts {
         Self { claims, alive, failures, next_failure_expiry, added: Vec::new() }
     }
 
-    /// The same without the claims that a plan has withdrawn so far.
+    /// The counts without the claims that the plan has withdrawn so far.
     pub(crate) fn after(draft: &Draft<'_>, view: &View<'_>, service: &Service) -> Self {
         let mut counts = Self::of(view, service);
         let withdrawn = view.tasks_of(service.id).iter().filter(|task| {
@@ -74,7 +74,7 @@ impl TaskCounts {
         self.added.insert(self.added.partition_point(|(other, _)| *other <= slot), (slot, index));
     }
 
-    /// The nodes that this plan has given a task of a slot.
+    /// The nodes to which this plan has assigned a task of the slot.
     pub(super) fn added_in(&self, slot: Slot) -> impl Iterator<Item = usize> {
         let from = &self.added[self.added.partition_point(|(other, _)| *other < slot)..];
         from.iter().take_while(move |(other, _)| *other == slot).map(|(_, index)| *index)

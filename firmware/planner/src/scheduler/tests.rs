@@ -166,7 +166,7 @@ fn tasks_of_one_service_spread_before_the_nodes_totals_even_out() {
     let service = create(&mut world, "web", 4, |_| {});
     assert_eq!(world.spread(service), [2, 2]);
     let single = create(&mut world, "single", 1, |_| {});
-    assert_eq!(world.spread(single), [0, 1], "the total decides what is left");
+    assert_eq!(world.spread(single), [0, 1], "the total task count breaks the tie");
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn a_node_where_a_service_keeps_failing_is_avoided() {
 }
 
 #[test]
-fn older_tasks_get_the_room_that_becomes_free() {
+fn older_tasks_get_freed_resources_first() {
     let mut world = World::new(1);
     let big = |task: &mut TaskSpec| task.resources.reserved_memory_bytes = 700 * MIB;
     let first = create(&mut world, "first", 1, big);
@@ -232,7 +232,7 @@ fn a_node_whose_kernel_has_no_wireguard_runs_no_task_of_an_encrypted_network() {
 }
 
 #[test]
-fn a_task_follows_its_device_to_the_node_where_that_is_plugged_in() {
+fn a_task_follows_its_device_to_another_node() {
     let mut world = World::new(3);
     let stick = BoardDevice {
         path: "/dev/ttyUSB0".to_owned(),
@@ -258,7 +258,7 @@ fn a_task_follows_its_device_to_the_node_where_that_is_plugged_in() {
         |world: &World| world.claims(service).iter().map(|task| task.node).collect::<Vec<_>>();
     assert_eq!(place(&world), [Some(id(2))]);
     plug(&mut world, 2, Vec::new());
-    assert_eq!(place(&world), [None], "it has nothing to do without its device");
+    assert_eq!(place(&world), [None], "it cannot run without its device");
     assert!(world.alive(service).is_empty());
     plug(&mut world, 3, vec![stick]);
     assert_eq!(place(&world), [Some(id(3))]);
@@ -268,7 +268,7 @@ fn a_task_follows_its_device_to_the_node_where_that_is_plugged_in() {
 fn a_node_at_its_limit_takes_the_successor_of_its_own_task_and_no_other() {
     let mut world = World::new(4);
     let service = create(&mut world, "web", 4, |task| task.placement.max_replicas_per_node = 1);
-    // The nodes that are asked first are those of the last slots.
+    // Load the nodes so that those of the last slots rank first.
     for (board, replicas) in [(1, 3), (2, 2), (3, 1)] {
         world.label(board, "room", &board.to_string());
         create(&mut world, &format!("load{board}"), replicas, |task| {

@@ -8,13 +8,13 @@ use std::cmp::Ordering;
 
 use super::rank::Spread;
 
-/// Nodes by the tasks of their groups, then by a key of their own, then by their index.
+/// Orders nodes by their groups' task counts, then by their own key, then by index.
 #[derive(Debug)]
 pub(crate) struct Tournament<K> {
     spread: Spread,
-    /// By node; a node without a key is excluded.
+    /// Each node's key; a node without one is excluded.
     keys: Vec<Option<K>>,
-    /// At `n` the winner of those at `2n` and `2n + 1`. The second half are the nodes themselves.
+    /// Entry `n` is the winner of entries `2n` and `2n + 1`. The second half holds the leaves.
     winners: Vec<Option<usize>>,
     /// How a winner compares to a loser.
     winning: Ordering,
@@ -32,20 +32,20 @@ impl<K: Ord + Copy> Tournament<K> {
         tournament
     }
 
-    /// The first node, with its key.
+    /// The best node and its key.
     pub(crate) fn winner(&self) -> Option<(usize, K)> {
         let board = self.winners[1]?;
         Some((board, self.keys[board]?))
     }
 
-    /// Gives a node another key, or takes it out.
+    /// Updates a node's key, or excludes the node.
     pub(crate) fn set(&mut self, board: usize, key: Option<K>) {
         let (half, position) = (self.winners.len() / 2, self.spread.grouping.positions[board]);
         (self.keys[board], self.winners[half + position]) = (key, key.map(|_| board));
         self.decide_above(position);
     }
 
-    /// Counts a task in (1) or out (-1) of a node's groups.
+    /// Adds a task to (1) or removes one from (-1) a node's groups.
     pub(crate) fn count(&mut self, board: usize, step: i32) {
         self.spread.count(board, step);
         let grouping = self.spread.grouping.clone();

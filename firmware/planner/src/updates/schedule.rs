@@ -24,10 +24,10 @@ pub struct Candidate {
     pub was_rejected: bool,
 }
 
-/// What happens to a [`Candidate`].
+/// The decision about a [`Candidate`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decision {
-    /// Only the owner installs it, for this reason.
+    /// Only the administrator installs it, for this reason.
     Skip(&'static str),
     /// Its delay ends after this time.
     Delay(Duration),
@@ -84,7 +84,7 @@ pub fn record(settings: &mut UpdateSettings, candidates: &[&Candidate], now: Tim
     }
 }
 
-/// What keeps any unattended update of a stack from starting.
+/// The obstacle to any unattended update of a stack.
 pub fn blocker(state: &ClusterState, stack: &str) -> Option<&'static str> {
     if state.cluster().is_some_and(|cluster| cluster.spec.holds_updates) {
         Some("updates are on hold")

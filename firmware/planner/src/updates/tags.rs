@@ -10,7 +10,7 @@ const BASE_LABEL: &str = "org.opencontainers.image.ref.name";
 pub struct TagVersion<'a> {
     has_prefix: bool,
     numbers: Vec<u64>,
-    /// Never compared by order, because `-pg16` is no update of `-pg14`.
+    /// Never compared by order, because `-pg16` is not an update of `-pg14`.
     variant: &'a str,
 }
 

@@ -34,7 +34,7 @@ fn exclusive_tasks_are_replaced_only_after_node_down_commits() {
     world.lose(2);
     world.step();
     assert_eq!(world.state.node(id(2)).unwrap().status.state, NodeState::Down);
-    assert_eq!(places(&world, service), [1, 2], "replaced by the plan that found the board down");
+    assert_eq!(places(&world, service), [1, 2], "replaced by the plan that marked the node down");
     world.settle();
     assert_eq!(places(&world, service), [1, 1]);
 }
@@ -99,7 +99,7 @@ fn a_new_leader_waits_out_the_timeout_of_an_already_down_node() {
     world.hear(2);
     world.heard.contacts.remove(&id(3));
     world.settle();
-    assert_eq!(places(&world, service), [1, 2, 3], "the last leader may have just heard it again");
+    assert_eq!(places(&world, service), [1, 2, 3], "the last leader may have just confirmed it");
     world.pass(DOWN_AFTER);
     world.settle();
     assert!(!places(&world, service).contains(&3));
@@ -120,7 +120,7 @@ fn exclusive_tasks_are_withheld_from_a_down_node() {
             let message = message.clone();
             world.apply(vec![Command::SetNodeState { id, version, state, message }]);
             let tasks = assignment(&world.state, id, 1).tasks;
-            assert_eq!(tasks.len(), 2, "what is not named is taken away, and it may have started");
+            assert_eq!(tasks.len(), 2, "it may have started, and unlisted tasks are removed");
             let free: Vec<_> = tasks.iter().filter(|task| !task.is_withheld).collect();
             assert_eq!(free.len(), may_run, "{on_partition:?} {state:?}");
             assert!(free.iter().any(|task| task.id == first.id), "it runs already");

@@ -32,7 +32,7 @@ pub struct MountChange<'a> {
     pub origin: Origin<'a>,
 }
 
-/// What connects earlier data to a deployed service.
+/// The link between earlier data and a deployed service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin<'a> {
     /// The stack mounts it there now.

@@ -1,6 +1,6 @@
 //! When the administrator may change a volume's files.
 //!
-//! The volume's node asks while it holds the volume's lock. Moves, conversions, restores and
+//! The volume's node checks this while it holds the volume's lock. Moves, conversions, restores and
 //! checkpoints are recorded before they take that lock, so each either refuses a change or sees it.
 
 use bramble_cluster::{ClusterState, NodeId, Volume, VolumeId};

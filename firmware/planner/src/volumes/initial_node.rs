@@ -8,7 +8,7 @@ use bramble_cluster::{Availability, ClusterState, Node, NodeId, NodeState, Servi
 
 use crate::scheduler::filter::meets;
 
-/// What the choice depends on besides the cluster's state.
+/// The inputs of the choice, besides the cluster state.
 #[derive(Debug, Default)]
 pub struct Criteria<'a> {
     /// The stack's services.

@@ -205,7 +205,8 @@ impl<'a> Locator<'a> {
             self.state.removed_nodes().get(&it.node).is_some_and(|at| *at <= node.created_at)
                 && self.state.nodes().values().any(|node| !node.configured_name.is_empty())
         };
-        // Then, and after a cluster restore, data whose hostname is gone may belong on this node.
+        // In that case, and after a cluster restore, data whose hostname is gone may belong on this
+        // node.
         let is_unplaced = |it: &Volume| {
             local.is_none_or(|local| local.copy.is_empty)
                 && (self.state.awaits_restore(it) || may_succeed(it))
@@ -287,7 +288,7 @@ impl<'a> Locator<'a> {
         Ok(())
     }
 
-    /// The volumes that a name can mean, narrowed by everything that indicates a choice.
+    /// The volumes that a name can refer to, narrowed by everything that indicates a choice.
     fn candidates(&self, name: &str, location: &Location) -> Vec<&'a Volume> {
         let is_allowed = |it: &Volume| self.state.node(it.node).is_none_or(|n| meets(n, self.spec));
         let all = self.volumes.named(name).filter(|it| !it.is_superseded);

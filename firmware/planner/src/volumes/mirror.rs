@@ -1,4 +1,4 @@
-//! What a node does next with its copy of a replicated volume.
+//! Plans a node's next step for its copy of a replicated volume.
 //!
 //! The caller reads the volume's record, *then* observes the device, runs the step and passes the
 //! outcome to [`Memory::record`]. The record may be stale. The two steps that let a copy be written
@@ -44,7 +44,7 @@ pub struct Observed {
 pub struct Image {
     /// Its random id.
     pub id: CopyId,
-    /// The volume size that it has room for.
+    /// The volume size that it has space for.
     pub size: u64,
 }
 

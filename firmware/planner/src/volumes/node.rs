@@ -1,4 +1,4 @@
-//! What a node does with the volumes on its disk, and when it reports them.
+//! Plans a node's operations on its local volumes, and when it reports them.
 //!
 //! The node's map can be arbitrarily stale. A copy is therefore deleted only for a reason that
 //! stays true forever: its epoch has been passed over.
@@ -13,7 +13,7 @@ use bramble_cluster::{
 /// A copy on this node's disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalCopy {
-    /// What the node reports about it.
+    /// The copy as the node reports it.
     pub copy: VolumeCopy,
     /// Whether a migration delivered it and no container has mounted it since.
     pub is_untouched: bool,
@@ -123,7 +123,7 @@ fn is_clone(node: NodeId, map: &NetworkMap, local: &LocalCopy) -> bool {
     })
 }
 
-/// A leftover is kept while the current copy is out of reach: it may be all that remains.
+/// A leftover is kept while the current copy is unavailable: it may be all that remains.
 fn is_obsolete(map: &NetworkMap, volume: &Volume, local: &LocalCopy) -> bool {
     let epoch = local.copy.epoch;
     let is_arriving = volume.migration.is_some() && epoch == volume.last_epoch;

@@ -1,4 +1,4 @@
-//! Why a node has the tasks that it has, or none.
+//! Explains a node's state and its tasks.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{health, heard::Heard, timing::REBALANCE_AFTER, view::View};
 
-/// Why a node takes tasks or does not, and what that means for those that it has.
+/// Explains whether a node accepts tasks, and the effect on its current ones.
 pub fn why_board(state: &ClusterState, now: Timestamp, node: &Node) -> Explanation {
     let heard = Heard::default();
     let view = View::new(state, &heard, &BTreeMap::new(), now);
@@ -68,7 +68,7 @@ pub fn why_board(state: &ClusterState, now: Timestamp, node: &Node) -> Explanati
     Explanation { name, answer, is_fine: is_fine && !has_problems, facts }
 }
 
-/// Why a node votes, or does not.
+/// Explains why a node is or is not a voter.
 fn vote(state: &ClusterState, node: &Node) -> String {
     let managers = state.nodes().values().filter(|node| node.role == Role::Manager).count();
     let by_hand = if node.spec.role.is_some() { " (set manually)" } else { "" };

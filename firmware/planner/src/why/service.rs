@@ -1,4 +1,4 @@
-//! Why a service runs, or does not.
+//! Explains a service's state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,10 +19,10 @@ use crate::{
     view::{Board, Group, View},
 };
 
-/// Tasks of a node that are named one by one.
+/// The maximum number of tasks that are listed by name for each node.
 const NAMED: usize = 4;
 
-/// Why a service runs, or does not.
+/// Explains why a service is or is not running.
 pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> Explanation {
     let heard = Heard::default();
     let view = View::new(state, &heard, &BTreeMap::new(), now);
@@ -116,7 +116,7 @@ fn node_warnings(state: &ClusterState, service: &Service) -> Vec<Fact> {
 #[derive(Default)]
 struct Slots {
     troubles: Vec<Fact>,
-    /// The tasks that run, by the name of their node.
+    /// The running tasks, by node name.
     running: BTreeMap<String, Vec<String>>,
 }
 

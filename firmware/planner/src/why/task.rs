@@ -1,4 +1,4 @@
-//! Why a task is where it is, waits or has failed.
+//! Explains a task's state.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::{
     volumes::{data_name, handover, location::Locator},
 };
 
-/// Why a task is where it is, waits or has failed.
+/// Explains a task's placement, wait or failure.
 pub fn why_task(state: &ClusterState, now: Timestamp, task: &Task) -> Explanation {
     let heard = Heard::default();
     let view = View::new(state, &heard, &BTreeMap::new(), now);
@@ -39,7 +39,7 @@ pub fn why_task(state: &ClusterState, now: Timestamp, task: &Task) -> Explanatio
 /// A task's status summary.
 pub(super) struct Standing {
     pub(super) is_fine: bool,
-    /// `runs on pi-1 for 4 min`
+    /// The description, such as `runs on pi-1 for 4 min`.
     pub(super) text: String,
 }
 
@@ -101,7 +101,7 @@ fn kept(view: &View<'_>, task: &Task, on: &str) -> String {
     }
 }
 
-/// How a task has ended, and whether another follows.
+/// Describes how a task ended, and whether it will be replaced.
 fn ended(view: &View<'_>, task: &Task, on: &str) -> Standing {
     let status = &task.status;
     let is_good = matches!(status.state, TaskState::Complete | TaskState::Shutdown);
@@ -151,7 +151,7 @@ fn origin(view: &View<'_>, task: &Task) -> Option<String> {
     })
 }
 
-/// Why a node does not keep its tasks, if that can still be seen.
+/// Why tasks leave a node, if the state still shows it.
 fn departure(board: &Board<'_>) -> String {
     let node = board.node;
     match (board.state, node.spec.availability) {

@@ -15,7 +15,7 @@ fn facts(explanation: &Explanation) -> Vec<String> {
 }
 
 fn of_service(world: &World, service: bramble_cluster::ServiceId) -> Explanation {
-    why_service(&world.state, world.now, world.state.service(service).expect("it is there"))
+    why_service(&world.state, world.now, world.state.service(service).expect("it exists"))
 }
 
 fn of_task(world: &World, service: bramble_cluster::ServiceId) -> Explanation {
@@ -23,11 +23,11 @@ fn of_task(world: &World, service: bramble_cluster::ServiceId) -> Explanation {
 }
 
 fn of_board(world: &World, number: u128) -> Explanation {
-    why_board(&world.state, world.now, world.state.node(id(number)).expect("it is there"))
+    why_board(&world.state, world.now, world.state.node(id(number)).expect("it exists"))
 }
 
 #[test]
-fn a_service_that_runs_says_where() {
+fn a_running_service_lists_its_nodes() {
     let mut world = World::new(2);
     let service = world.create(spec("web", 3));
     world.live();
@@ -41,7 +41,7 @@ fn a_service_that_runs_says_where() {
 }
 
 #[test]
-fn a_task_without_a_place_says_what_each_node_lacks() {
+fn a_pending_task_lists_each_nodes_obstacle() {
     let mut world = World::new(2);
     world.drain(1);
     let mut large = spec("large", 1);
@@ -61,7 +61,7 @@ fn a_task_without_a_place_says_what_each_node_lacks() {
         "{}",
         why.answer
     );
-    assert!(why.facts.is_empty(), "it is said once");
+    assert!(why.facts.is_empty(), "it appears once");
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn a_task_explains_its_origin_and_alternative_nodes() {
             "pi-3: it is drained",
         ]
     );
-    // What the leader decided concerns the node that was left, and the new one.
+    // The decision concerns both the old node and the new one.
     let task = world.claims(service)[0].id;
     let reason = Reason { subject: Subject::Task(task), text: "web.1 moves to pi-1".to_owned() };
     let decision = Decision { at: world.now, reason };
@@ -109,7 +109,7 @@ fn a_task_explains_its_origin_and_alternative_nodes() {
 }
 
 #[test]
-fn a_task_that_failed_says_how_and_whether_another_follows() {
+fn a_failed_task_explains_its_exit_and_restart() {
     let mut world = World::new(1);
     let mut once = spec("once", 1);
     Arc::make_mut(&mut once.task).restart.condition = RestartCondition::None;
@@ -133,7 +133,7 @@ fn a_task_that_failed_says_how_and_whether_another_follows() {
 }
 
 #[test]
-fn a_global_service_that_no_node_may_have_says_why() {
+fn a_global_service_without_eligible_nodes_is_explained() {
     let mut world = World::new(1);
     let mut everywhere = spec("everywhere", 1);
     everywhere.mode = ServiceMode::Global;

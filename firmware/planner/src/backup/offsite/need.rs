@@ -1,5 +1,5 @@
-//! What a restore has left to do for a volume. It follows from the catalog alone, so a restore
-//! that was interrupted at any point can be repeated.
+//! The remaining restore work for a volume. It follows from the catalog alone, so a restore that
+//! was interrupted at any point can be repeated.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub enum Need {
     Restore,
     /// It is replicated, and a member still has a copy that may be newer than the backup.
     Consent,
-    /// It was removed or discarded, so it returns only if the owner names it.
+    /// It was removed or discarded, so it returns only if the administrator names it.
     Request,
 }
 

@@ -28,7 +28,7 @@ pub struct Backup {
     pub id: String,
     /// The cluster that made it.
     pub cluster: String,
-    /// Orders a cluster's backups, whatever its clock said.
+    /// Orders a cluster's backups, independently of its clock.
     pub sequence: u64,
     /// When it started.
     pub created_at: Timestamp,

@@ -1,8 +1,8 @@
-//! A segment of Ethernet with nodes on it that announce themselves, join, found and dissolve.
+//! A simulated LAN whose nodes announce themselves, and join, bootstrap and dissolve clusters.
 //!
-//! As mDNS does it: a node announces itself twice when it starts or changes, and queries at growing
-//! intervals, which makes every other node announce itself. Each receiver of a message may lose it
-//! or get it late.
+//! As in mDNS, a node announces itself twice when it starts or changes. It also sends queries at
+//! growing intervals, to which every other node responds with an announcement. Messages are dropped
+//! or delayed independently for each receiver.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub(super) struct Weather {
     pub(super) loss_percent: u64,
     pub(super) delay_max: u64,
     pub(super) refusal_percent: u64,
-    /// Until then, nodes with odd ids and nodes with even ids do not hear each other.
+    /// Until this time, nodes with odd IDs are partitioned from those with even IDs.
     pub(super) split_until: u64,
 }
 
@@ -106,7 +106,7 @@ impl Ether {
         }
     }
 
-    /// Whether all nodes are members of the same cluster and one of them leads.
+    /// Whether all nodes are members of the same cluster and it has a leader.
     pub(super) fn is_one_cluster(&self) -> bool {
         let first = self.boards.values().next().and_then(|board| board.cluster);
         first.is_some()
@@ -118,7 +118,7 @@ impl Ether {
         self.founded
     }
 
-    /// The splitmix64 generator: below `bound`.
+    /// A random number below `bound`, from splitmix64.
     fn draw(&mut self, bound: u64) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -128,7 +128,7 @@ impl Ether {
 
     fn speak(&mut self, id: NodeId) {
         let now = self.now;
-        let board = self.boards.get_mut(&id).expect("a board");
+        let board = self.boards.get_mut(&id).expect("a node");
         let announces = board.announce_at.iter().any(|at| *at <= now);
         board.announce_at.retain(|at| *at > now);
         let queries = board.query_at <= now;
@@ -160,7 +160,7 @@ impl Ether {
         while let Some(entry) = self.mail.first_entry().filter(|entry| entry.key().0 <= self.now) {
             let mail = entry.remove();
             let now = self.now;
-            let board = self.boards.get_mut(&mail.to).expect("a board");
+            let board = self.boards.get_mut(&mail.to).expect("a node");
             if board.started_at > now {
                 continue;
             }
@@ -211,11 +211,11 @@ impl Ether {
                 self.change(id, Some(cluster), true);
             }
             FoundingStep::Join { via, cluster } => {
-                self.boards.get_mut(&id).expect("a board").joining =
+                self.boards.get_mut(&id).expect("a node").joining =
                     Some((self.now + JOINING, via, cluster));
             }
             FoundingStep::Dissolve { via, into } => {
-                // Only if the other side would let us in now.
+                // Dissolve only if the other cluster would admit this node now.
                 if self.boards[&via].cluster.is_some_and(|cluster| cluster.id == into) {
                     self.change(id, None, false);
                 }
@@ -234,9 +234,9 @@ impl Ether {
             // The response carries the peer's current state.
             let (now_cluster, is_manager) =
                 (self.boards[&via].cluster, self.boards[&via].is_leader);
-            let board = self.boards.get_mut(&id).expect("a board");
+            let board = self.boards.get_mut(&id).expect("a node");
             board.joining = None;
-            let neighbour = board.neighbours.get_mut(&via).expect("it was heard");
+            let neighbour = board.neighbours.get_mut(&via).expect("a known neighbour");
             neighbour.refusals += 1;
             neighbour.cluster = now_cluster;
             neighbour.is_manager = is_manager;
@@ -248,7 +248,7 @@ impl Ether {
         let leads = |board: &Board| board.is_leader && board.cluster == cluster;
         let has_leader = self.boards.values().any(leads);
         let now = self.now;
-        let board = self.boards.get_mut(&id).expect("a board");
+        let board = self.boards.get_mut(&id).expect("a node");
         if cluster.is_none() || has_leader {
             board.leader_lost_at = None;
         } else {
@@ -258,7 +258,7 @@ impl Ether {
 
     fn change(&mut self, id: NodeId, cluster: Option<ClusterFacts>, is_leader: bool) {
         let now = self.now;
-        let board = self.boards.get_mut(&id).expect("a board");
+        let board = self.boards.get_mut(&id).expect("a node");
         board.cluster = cluster;
         board.is_leader = is_leader;
         board.joining = None;

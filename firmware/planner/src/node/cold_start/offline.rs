@@ -15,7 +15,7 @@ use crate::{
     timing::{GOOD_RUN, RESTART_FIRST, RESTART_MAX},
 };
 
-/// Older than that of any leader.
+/// Lower than any generation that a leader sends.
 const GENERATION: Generation = Generation { term: 0, version: Version(1) };
 
 #[derive(Debug)]
@@ -128,7 +128,7 @@ impl Offline {
 }
 
 impl Attempts {
-    /// When to remove a container that has ended.
+    /// When to remove a container that has exited.
     ///
     /// One that has failed for the last time is removed too. It may only have lacked a service on
     /// another node, so the cluster should see it as lost and replace it.

@@ -1,4 +1,4 @@
-//! What belongs in the cold start record.
+//! Selects the contents of the cold start record.
 
 use std::collections::BTreeSet;
 
@@ -60,7 +60,7 @@ pub(super) fn covers(record: &ColdStartRecord, other: &ColdStartRecord) -> bool 
     })
 }
 
-/// `None` unless the slot has a task that may start, and all its documents have arrived.
+/// `None` unless the slot has a task that may start, and all its secrets and configs have arrived.
 fn save(assignment: &Assignment, slot: &PinnedSlot) -> Option<SavedTask> {
     let task = assignment.tasks.iter().find(|it| Some(it.id) == slot.task && !it.is_withheld)?;
     let document = |file: &DocumentFile| {

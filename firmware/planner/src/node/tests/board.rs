@@ -11,22 +11,22 @@ use super::super::{NodeAction, Observed, Phase, Reported, plan_node};
 use super::{NOW, id, millis, order, spec};
 use crate::timing::{CUT_OFF_AFTER, DOWN_AFTER};
 
-/// What happens to the node, one after the other.
+/// An event on the simulated node.
 #[derive(Debug, Clone)]
 enum Event {
-    /// The leader wants a task to run.
+    /// The leader assigns a task.
     Want(u128),
-    /// The leader wants a task to stop.
+    /// The leader requests that a task stop.
     Unwant(u128),
-    /// The leader forgets a task.
+    /// The leader removes a task from the assignment.
     Forget(u128),
-    /// A container ends by itself.
+    /// A container exits without being signalled.
     Exit(u128, i32),
-    /// Time passes, and the quorum is heard or not.
+    /// Time passes, with or without a confirmation from the quorum.
     Pass { milliseconds: u64, is_confirmed: bool },
-    /// The reports so far arrive.
+    /// The leader acknowledges all reports so far.
     Acknowledge,
-    /// The agent is killed; containers live on.
+    /// The agent is killed; containers keep running.
     Crash,
     /// The power fails.
     PowerLoss,
@@ -154,7 +154,7 @@ impl Board {
         }
     }
 
-    /// Does what the plan says, until there is nothing to do just now.
+    /// Executes plans until one is empty.
     fn settle(&mut self) {
         for _ in 0..10 {
             let plan = plan_node(&self.assignment(), &self.observed, self.now);
@@ -163,21 +163,21 @@ impl Board {
             assert_eq!(ids.len(), plan.actions.len(), "more than one step of a task");
             for report in &plan.reports {
                 let believed = self.orders[&report.id].status.state;
-                assert!(report.status.state > believed, "a report that is not forward");
+                assert!(report.status.state > believed, "a report did not advance");
                 let task = self.observed.tasks.entry(report.id).or_default();
                 let (state, at) = (report.status.state, self.now);
                 let is_slow_start = report.status.is_slow_start();
                 task.reported = Some(Reported { state, is_slow_start, at, is_acknowledged: false });
             }
             if plan.actions.is_empty() {
-                assert!(plan.wake_at.is_none_or(|at| at > self.now), "woken for nothing");
+                assert!(plan.wake_at.is_none_or(|at| at > self.now), "needless wake-up");
                 return;
             }
             for action in plan.actions {
                 self.act(action);
             }
         }
-        panic!("the board does not come to rest: {:?}", self.observed);
+        panic!("the node does not converge: {:?}", self.observed);
     }
 
     fn act(&mut self, action: NodeAction) {
@@ -202,7 +202,7 @@ impl Board {
             }
             NodeAction::Kill { id, .. } => self.end(id, 137),
             NodeAction::Remove(id) => {
-                assert!(!task.phase.is_live(), "a live container is taken away");
+                assert!(!task.phase.is_live(), "a live container was removed");
                 self.observed.tasks.remove(&id);
             }
         }
@@ -224,7 +224,7 @@ impl Board {
             let confirmed_at = self.observed.confirmed_at;
             let is_cut_off = confirmed_at.is_none_or(|at| self.now >= at + CUT_OFF_AFTER);
             let is_unsure = order.is_none() && is_cut_off;
-            assert!(is_wanted || is_stopping || is_unsure, "{:?} runs unwanted", task.phase);
+            assert!(is_wanted || is_stopping || is_unsure, "{:?} should not run", task.phase);
         }
     }
 }

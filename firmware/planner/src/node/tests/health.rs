@@ -39,7 +39,7 @@ fn an_unhealthy_task_is_stopped_and_fails() {
 fn a_partitioned_node_keeps_unhealthy_tasks() {
     let orders = assignment(vec![order(1, DesiredState::Running, TaskState::Running)]);
     let observed = Observed { confirmed_at: None, ..tested(running(), unhealthy()) };
-    assert_eq!(plan_node(&orders, &observed, NOW).actions, [], "nobody would replace it");
+    assert_eq!(plan_node(&orders, &observed, NOW).actions, [], "no leader could replace it");
 }
 
 #[test]

@@ -171,7 +171,7 @@ fn advance(world: &mut World, steps: usize) {
     }
 }
 
-/// Returns whether the owner took over, which the operation must not refuse.
+/// Returns whether the administrator took over, which the operation must not refuse.
 fn interrupt(world: &mut World, interruption: Interruption) -> bool {
     let command = match interruption {
         Interruption::LeaderCrashes => {
@@ -201,7 +201,7 @@ fn interrupt(world: &mut World, interruption: Interruption) -> bool {
 }
 
 #[test]
-fn a_failed_deployment_is_undone_once_unless_the_owner_takes_over() {
+fn a_failed_deployment_is_undone_once_unless_the_administrator_intervenes() {
     use Interruption::{Cancel, Deploy, LeaderCrashes, NodeFails, Stop, UpdateService};
     for (broken, step) in (0..3).flat_map(|step| broken().map(|specs| (specs, step))) {
         for interruption in [LeaderCrashes, NodeFails, Deploy, UpdateService, Stop, Cancel] {

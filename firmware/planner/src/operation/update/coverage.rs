@@ -22,7 +22,7 @@ pub const EXCLUDE_LABEL: &str = "bramble.update.exclude";
 /// A volume or bind source, and a relative path in it.
 type Place = (String, String);
 
-/// What an update of a stack can undo.
+/// The data that a stack update can roll back.
 #[derive(Debug, Clone, Default)]
 pub struct Coverage {
     /// The volumes of the checkpoint.
@@ -106,7 +106,7 @@ impl Coverage {
                     _ => false,
                 }
             });
-        // A mount inside an excluded one is left out only if the owner names it too.
+        // A mount inside an excluded one is left out only if the administrator names it too.
         let own = places.iter().filter(|(root, _)| Path::new(root).starts_with(name));
         let excluded = own.filter_map(|(root, path)| {
             Some(relative(Path::new(root).join(path).strip_prefix(name).ok()?))
@@ -133,8 +133,8 @@ impl Coverage {
     }
 }
 
-/// The places that a user's word means: a volume, bind source, relative directory or path in a
-/// container, or a directory below one.
+/// Resolves a user's argument: a volume, bind source, relative directory or path in a container, or
+/// a directory below one.
 pub fn resolve(state: &ClusterState, stack: &str, word: &str) -> BTreeSet<Place> {
     state.services_of(stack).flat_map(|service| resolve_in(state, service, word)).collect()
 }
@@ -200,7 +200,7 @@ fn labelled_exclusions(state: &ClusterState, stack: &str) -> Result<BTreeSet<Pla
     Ok(places)
 }
 
-/// Of nested mounts, the innermost has the files.
+/// With nested mounts, the innermost has the files.
 fn resolve_in(state: &ClusterState, service: &Service, word: &str) -> Vec<Place> {
     let stack = service.spec.stack().unwrap_or_default();
     let mounted = data_of(state, service.id, &service.spec);

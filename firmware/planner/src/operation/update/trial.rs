@@ -23,13 +23,13 @@ use crate::{
 
 /// The exits after which a service has failed.
 const EXITS: usize = 3;
-/// When the owner is told that a trial has no result.
+/// The time after which the administrator is notified of a trial without a result.
 const NOTICE_AFTER: Duration = Duration::from_secs(30 * 60);
 /// How long a disk may be full. A replicated volume grows within this time, or starts to.
 const FULL_TIMEOUT: Duration = Duration::from_secs(15);
 /// The longest period over which work is averaged.
 const WORK_WINDOW: Duration = Duration::from_secs(30);
-/// Less is no work: health checks and idle databases use about this much.
+/// Lower CPU usage counts as idle: health checks and idle databases use about this much.
 const IDLE_CPU_PERCENT: u32 = 3;
 const IDLE_BYTES_PER_SECOND: u64 = 32 << 10;
 
@@ -44,14 +44,14 @@ pub struct Sample {
     pub bytes: u64,
 }
 
-/// The answers of all nodes at one moment.
+/// The responses of all nodes at one moment.
 #[derive(Debug, Clone, Default)]
 pub struct Observation {
     /// The running containers.
     pub tasks: BTreeMap<TaskId, Sample>,
     /// The indexes of the parts whose disk is full.
     pub full: BTreeSet<usize>,
-    /// Whether some node did not answer.
+    /// Whether some node did not respond.
     pub is_incomplete: bool,
 }
 
@@ -72,7 +72,7 @@ pub struct Trial {
 enum Gap {
     /// A task has no container yet.
     Waits,
-    /// A task has ended, for good or not.
+    /// A task has exited, and may or may not be restarted.
     Exited { is_final: bool },
     /// A running task fails a check.
     Fails(Check),
@@ -90,7 +90,7 @@ pub fn probed_ports(service: &Service) -> BTreeMap<u16, String> {
         .collect()
 }
 
-/// What the services of a stack pass now.
+/// The checks that a stack's services currently pass.
 pub fn baseline(state: &ClusterState, stack: &str, observed: &Observation) -> Baseline {
     let of_service = |service: &Service| {
         let all = claims(state, service).map(|task| passed(task, observed));

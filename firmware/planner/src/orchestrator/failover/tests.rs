@@ -55,7 +55,7 @@ fn job() -> ServiceSpec {
 }
 
 #[test]
-fn services_sidecars_and_jobs_survive_a_hiccup() {
+fn services_sidecars_and_jobs_survive_a_brief_outage() {
     for has_spare_node in [false, true] {
         let (mut world, mut sidecar) = (cluster(), spec("app", 1));
         Arc::make_mut(&mut sidecar.task).network_of = "vpn".to_owned();
@@ -152,7 +152,7 @@ fn a_job_that_completed_while_disconnected_does_not_run_again() {
 }
 
 #[test]
-fn an_update_during_a_hiccup_reaches_the_slot() {
+fn an_update_during_a_brief_outage_reaches_the_slot() {
     for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
         for has_spare_node in [false, true] {
             let (mut world, mut web) = (cluster(), spec("web", 1));
@@ -191,7 +191,7 @@ fn an_update_begins_while_a_lost_task_cannot_be_replaced() {
 }
 
 #[test]
-fn a_job_gives_up_its_lost_task_when_the_replacement_has_failed_for_good() {
+fn a_job_abandons_its_lost_task_when_the_replacement_fails_permanently() {
     let (mut world, mut job) = (cluster(), job());
     Arc::make_mut(&mut job.task).restart.condition = RestartCondition::None;
     let task = start(&mut world, job);

@@ -12,7 +12,7 @@ fn job(mode: ServiceMode) -> ServiceSpec {
     spec
 }
 
-/// Lets the tasks that run end; returns how many did.
+/// Makes the running tasks exit, and returns their number.
 fn end(world: &mut World, service: ServiceId, state: TaskState) -> usize {
     world.live();
     let running = world.alive(service);
@@ -21,14 +21,14 @@ fn end(world: &mut World, service: ServiceId, state: TaskState) -> usize {
 }
 
 #[test]
-fn a_job_runs_each_of_its_slots_to_the_end_a_few_at_a_time() {
+fn a_job_completes_every_slot_within_its_concurrency_limit() {
     let mut world = World::new(3);
     let service = world.create(job(ServiceMode::ReplicatedJob { completions: 5, concurrent: 2 }));
     let batches: Vec<usize> =
         (0..4).map(|_| end(&mut world, service, TaskState::Complete)).collect();
     assert_eq!(batches, [2, 2, 1, 0]);
     world.live();
-    let object = world.state.service(service).expect("it is there");
+    let object = world.state.service(service).expect("it exists");
     assert_eq!(world.state.replicas(object).completed, 5);
     assert_eq!(world.slots(service), [1, 2, 3, 4, 5]);
 }
@@ -46,7 +46,7 @@ fn a_failed_task_of_a_job_is_tried_again_and_its_slot_counts_as_busy() {
 }
 
 #[test]
-fn a_changed_job_runs_again_whatever_is_left_of_its_last_run() {
+fn a_changed_job_runs_again_regardless_of_its_last_run() {
     let mut world = World::new(2);
     let service = world.create(job(ServiceMode::ReplicatedJob { completions: 3, concurrent: 3 }));
     assert_eq!(end(&mut world, service, TaskState::Complete), 3);
@@ -59,7 +59,7 @@ fn a_changed_job_runs_again_whatever_is_left_of_its_last_run() {
         }
         assert_eq!(ended, 3, "round {round}");
     }
-    let object = world.state.service(service).expect("it is there");
+    let object = world.state.service(service).expect("it exists");
     assert_eq!(object.update_status, None);
 }
 
@@ -91,7 +91,7 @@ fn a_task_of_a_job_never_runs_beside_its_successor() {
 }
 
 #[test]
-fn a_job_with_a_schedule_runs_when_it_is_time() {
+fn a_scheduled_job_runs_when_due() {
     let mut world = World::new(2);
     let mut spec = job(ServiceMode::ReplicatedJob { completions: 1, concurrent: 1 });
     spec.labels.insert(bramble_cluster::SCHEDULE_LABEL.to_owned(), "*/10 * * * *".to_owned());
@@ -104,7 +104,7 @@ fn a_job_with_a_schedule_runs_when_it_is_time() {
         assert_eq!(end(&mut world, service, TaskState::Complete), 1);
         assert_eq!(end(&mut world, service, TaskState::Complete), 0);
     }
-    // A run that takes too long is not doubled.
+    // A second run does not start while the first is still in progress.
     world.pass(ten_minutes);
     world.live();
     world.pass(ten_minutes);

@@ -20,7 +20,7 @@ fn returned(replicas: u32) -> (World, bramble_cluster::ServiceId) {
 }
 
 #[test]
-fn a_returning_node_gets_nothing_until_it_has_proved_itself() {
+fn a_returning_node_gets_no_tasks_until_it_is_stable() {
     let (mut world, service) = returned(4);
     world.live_for(REBALANCE_AFTER - Duration::from_millis(500));
     assert_eq!(world.spread(service), [4, 0]);
@@ -32,12 +32,12 @@ fn a_returning_node_gets_its_share_one_task_at_a_time() {
     world.live_for(REBALANCE_AFTER);
     assert_eq!(world.spread(service), [3, 1]);
     world.live_for(REBALANCE_COOL_DOWN - Duration::from_millis(500));
-    assert_eq!(world.spread(service), [3, 1], "it cools down");
+    assert_eq!(world.spread(service), [3, 1], "the cooldown applies");
     world.live_for(Duration::from_millis(500));
     assert_eq!(world.spread(service), [2, 2]);
     let tasks = world.state.tasks().len();
     world.live_for(Duration::from_secs(120));
-    assert_eq!(world.spread(service), [2, 2], "and it ends");
+    assert_eq!(world.spread(service), [2, 2], "rebalancing ends");
     assert_eq!(world.state.tasks().len(), tasks);
 }
 
@@ -53,7 +53,7 @@ fn rebalancing_is_start_first() {
 }
 
 #[test]
-fn a_move_that_fails_is_given_up_and_the_node_left_alone() {
+fn a_failed_move_is_abandoned_and_the_node_avoided() {
     let (mut world, service) = returned(4);
     world.pass(REBALANCE_AFTER);
     world.settle();
@@ -66,7 +66,7 @@ fn a_move_that_fails_is_given_up_and_the_node_left_alone() {
 }
 
 #[test]
-fn a_single_replica_is_not_moved_for_balance_unless_it_may_overlap() {
+fn a_single_replica_is_not_rebalanced_unless_it_may_overlap() {
     for (order, expected) in [(UpdateOrder::StopFirst, [2, 0]), (UpdateOrder::StartFirst, [1, 1])] {
         let mut world = World::new(2);
         world.drain(2);
@@ -98,12 +98,12 @@ fn nodes_are_balanced_across_services_too() {
         .collect();
     assert_eq!(sum, [2, 2, 2]);
     for service in services {
-        assert!(world.spread(service).iter().all(|count| *count <= 1), "none is doubled up");
+        assert!(world.spread(service).iter().all(|count| *count <= 1), "no node has two");
     }
 }
 
 #[test]
-fn balance_never_works_against_a_preference() {
+fn rebalancing_respects_spread_preferences() {
     let mut world = World::new(3);
     for (board, room) in [(1, "attic"), (2, "attic"), (3, "cellar")] {
         world.label(board, "room", room);

@@ -16,7 +16,7 @@ fn world(policy: RestartPolicy) -> (World, ServiceId) {
     (world, service)
 }
 
-/// Ends the task of the service and returns after how long it was replaced, if it was.
+/// Makes the service's task exit, and returns the delay until its replacement, if any.
 fn end(world: &mut World, service: ServiceId, state: TaskState) -> Option<Duration> {
     let task = world.claims(service).last().unwrap().clone();
     world.report(&task, state);
@@ -65,7 +65,7 @@ fn a_good_run_resets_the_back_off() {
 }
 
 #[test]
-fn a_delay_that_was_asked_for_does_not_grow() {
+fn an_explicit_delay_does_not_grow() {
     let delay = Some(Duration::from_secs(3));
     let (mut world, service) = world(RestartPolicy { delay, ..RestartPolicy::default() });
     for _ in 0..3 {
@@ -131,7 +131,7 @@ fn a_new_leader_backs_off_as_the_old_one_did() {
 }
 
 #[test]
-fn a_task_that_ran_to_its_end_runs_again_only_when_the_service_changes() {
+fn a_completed_task_runs_again_only_when_the_service_changes() {
     let policy =
         RestartPolicy { condition: RestartCondition::OnFailure, ..RestartPolicy::default() };
     let (mut world, service) = world(policy);

@@ -50,7 +50,7 @@ fn let_leave(world: &mut World, service: ServiceId, value: &str) {
 }
 
 #[test]
-fn a_task_with_a_local_volume_waits_for_its_lost_node_and_says_so() {
+fn a_task_with_a_local_volume_reports_waiting_for_its_lost_node() {
     let (mut world, service) = database();
     let before = only_claim(&world, service);
     world.lose(2);
@@ -61,7 +61,7 @@ fn a_task_with_a_local_volume_waits_for_its_lost_node_and_says_so() {
     world.hear(2);
     world.live();
     let after = only_claim(&world, service);
-    assert_eq!((after.id, after.status.error.as_str()), (before.id, ""), "it was only cut off");
+    assert_eq!((after.id, after.status.error.as_str()), (before.id, ""), "it was only partitioned");
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn a_task_whose_node_lost_power_starts_there_again_with_its_volume() {
 }
 
 #[test]
-fn no_lost_node_is_given_up_while_it_has_a_volume() {
+fn a_task_with_a_volume_on_a_lost_node_is_never_orphaned() {
     let (mut world, service) = database();
     world.lose(2);
     world.live();
@@ -89,7 +89,7 @@ fn no_lost_node_is_given_up_while_it_has_a_volume() {
 }
 
 #[test]
-fn only_its_owner_lets_a_task_leave_its_volume() {
+fn a_task_leaves_its_volume_only_if_the_user_allows_it() {
     let (mut world, service) = database();
     let before = only_claim(&world, service);
     world.lose(2);
@@ -98,7 +98,7 @@ fn only_its_owner_lets_a_task_leave_its_volume() {
     world.live();
     let moved = only_claim(&world, service);
     assert_ne!(moved.node, Some(id(2)));
-    // From now on the data is there.
+    // The slot's data is now on the new node.
     let_leave(&mut world, service, "keep");
     world.hear(2);
     world.live();
@@ -153,14 +153,14 @@ fn a_task_stops_on_a_drained_node_and_starts_there_when_it_is_active_again() {
 }
 
 #[test]
-fn a_slot_finds_its_volume_again_though_nothing_is_left_of_its_tasks() {
+fn a_slot_finds_its_volume_without_task_history() {
     let (mut world, service) = database();
     let spec = ClusterSpec { task_history_limit: 0, ..ClusterSpec::default() };
     world.apply(vec![Command::UpdateCluster { version: Version(0), spec }]);
     world.scale(service, 0);
     world.live();
     assert!(world.state.tasks().is_empty());
-    // A new leader knows what is in the log.
+    // A new leader gets the volume's location from the log.
     world.heard.leader = id(3);
     world.heard.leading_since = world.now;
     world.scale(service, 1);
@@ -196,7 +196,7 @@ fn a_new_version_starts_where_the_volume_is() {
 }
 
 #[test]
-fn a_roll_out_goes_on_without_a_lost_node_and_ends_when_it_is_back() {
+fn a_rollout_skips_a_lost_node_and_completes_when_it_returns() {
     let mut world = World::new(3);
     let service = world.create(with_volume("db", 3));
     world.live();
@@ -219,7 +219,7 @@ fn a_roll_out_goes_on_without_a_lost_node_and_ends_when_it_is_back() {
 }
 
 #[test]
-fn a_task_is_not_moved_away_from_its_volume_for_balance() {
+fn rebalancing_keeps_a_task_with_its_volume() {
     let mut world = World::new(2);
     world.change_node(2, |spec| spec.availability = Availability::Pause);
     let service = world.create(with_volume("db", 4));
@@ -230,7 +230,7 @@ fn a_task_is_not_moved_away_from_its_volume_for_balance() {
 }
 
 #[test]
-fn a_plan_that_does_not_know_of_the_volume_yet_is_refused() {
+fn a_plan_that_predates_the_volume_is_rejected() {
     let mut world = World::new(2);
     let service = world.create(with_volume("db", 1));
     world.step();
@@ -247,7 +247,7 @@ fn a_plan_that_does_not_know_of_the_volume_yet_is_refused() {
         planned_at: Version(0),
         addresses: Vec::new(),
     };
-    // The container ran, and its report was on its way when the node was lost.
+    // The container ran, and its report was in flight when the node was lost.
     world.report(&task, TaskState::Running);
     let commands = vec![Command::CreateTask(Box::new(new.clone()))];
     let outcomes = world.state.apply(&bramble_cluster::Entry { at: world.now, commands });

@@ -72,7 +72,7 @@ fn an_update_changes_one_slot_after_the_other_and_completes() {
         assert_eq!(world.spread(service).iter().sum::<usize>(), 5, "one slot at a time");
         world.work(); // the old task stops
         world.settle();
-        assert_eq!(world.alive(service).len(), 6, "and the new one is there in the same round");
+        assert_eq!(world.alive(service).len(), 6, "the new task is created in the same round");
         world.work(); // the new task runs
     }
     world.live();
@@ -82,7 +82,7 @@ fn an_update_changes_one_slot_after_the_other_and_completes() {
 }
 
 #[test]
-fn an_update_waits_while_updates_are_on_hold_and_goes_on_where_it_was() {
+fn an_update_waits_during_a_hold_and_then_resumes() {
     let mut world = World::new(2);
     let service = rolling(&mut world, 4, |_| {});
     for _ in 0..2 {
@@ -95,12 +95,12 @@ fn an_update_waits_while_updates_are_on_hold_and_goes_on_where_it_was() {
         world.live_for(Duration::from_secs(60));
     };
     hold(&mut world, true);
-    assert_eq!(updated(&world, service), 1, "what had begun is finished");
-    assert_eq!(world.spread(service).iter().sum::<usize>(), 4, "what runs goes on");
+    assert_eq!(updated(&world, service), 1, "the started slot completes");
+    assert_eq!(world.spread(service).iter().sum::<usize>(), 4, "running tasks continue");
     assert_eq!(message(&world, service), "updates are on hold");
     world.scale(service, 5);
     world.live_for(Duration::from_secs(5));
-    assert_eq!(world.spread(service).iter().sum::<usize>(), 5, "and is scaled");
+    assert_eq!(world.spread(service).iter().sum::<usize>(), 5, "scaling works");
     hold(&mut world, false);
     assert_eq!(updated(&world, service), 5);
     assert_eq!(state(&world, service), UpdateState::Completed);
@@ -156,7 +156,7 @@ fn the_next_slot_waits_for_the_delay() {
 }
 
 #[test]
-fn start_first_never_has_fewer_than_all_running() {
+fn start_first_keeps_all_replicas_running() {
     let mut world = World::new(2);
     let service = rolling(&mut world, 4, |config| config.order = UpdateOrder::StartFirst);
     for _ in 0..40 {
@@ -170,7 +170,7 @@ fn start_first_never_has_fewer_than_all_running() {
 }
 
 #[test]
-fn start_first_gives_way_where_a_node_has_no_room_for_two() {
+fn start_first_falls_back_to_stop_first_on_a_full_node() {
     let mut world = World::new(1);
     let mut big = spec("big", 1);
     big.update.order = UpdateOrder::StartFirst;
@@ -213,7 +213,7 @@ fn a_paused_update_resumes_on_request_but_not_on_scaling() {
 }
 
 #[test]
-fn a_failing_update_that_should_continue_does() {
+fn failure_action_continue_does_not_pause_the_update() {
     let mut world = World::new(2);
     let service = rolling(&mut world, 3, |config| config.failure_action = FailureAction::Continue);
     live_failing(&mut world, service);
@@ -223,7 +223,7 @@ fn a_failing_update_that_should_continue_does() {
 }
 
 #[test]
-fn a_failing_update_rolls_back_and_says_why() {
+fn a_failing_update_rolls_back_with_a_reason() {
     let mut world = World::new(2);
     let service = rolling(&mut world, 4, |config| config.failure_action = FailureAction::Rollback);
     live_failing(&mut world, service);
@@ -234,12 +234,12 @@ fn a_failing_update_rolls_back_and_says_why() {
     let version = world.state.service(service).unwrap().spec_version;
     let claims = world.claims(service);
     let changed = claims.iter().filter(|task| task.spec_version == version).count();
-    assert_eq!(changed, 1, "only what had changed was changed back");
+    assert_eq!(changed, 1, "only updated slots were rolled back");
     assert_eq!(world.spread(service).iter().sum::<usize>(), 4);
 }
 
 #[test]
-fn a_rollback_leaves_alone_what_never_changed() {
+fn a_rollback_keeps_unchanged_tasks() {
     let mut world = World::new(2);
     let service = rolling(&mut world, 3, |config| config.delay = Duration::from_secs(60));
     world.live();
@@ -265,7 +265,7 @@ fn a_rollback_leaves_alone_what_never_changed() {
 }
 
 #[test]
-fn failures_up_to_the_ratio_do_not_matter() {
+fn failures_up_to_the_ratio_are_tolerated() {
     let mut world = World::new(2);
     let service = rolling(&mut world, 4, |config| config.max_failure_millionths = 250_000);
     world.settle();
@@ -282,12 +282,12 @@ fn failures_up_to_the_ratio_do_not_matter() {
 }
 
 #[test]
-fn a_task_that_dies_within_the_monitored_time_counts_and_later_does_not() {
+fn only_failures_within_the_monitor_period_count() {
     for (after, expected) in [(4, UpdateState::Paused), (6, UpdateState::Completed)] {
         let mut world = World::new(1);
         let service = rolling(&mut world, 1, |config| config.monitor = Duration::from_secs(5));
         world.live();
-        assert_eq!(state(&world, service), UpdateState::Updating, "it is watched first");
+        assert_eq!(state(&world, service), UpdateState::Updating, "it is monitored first");
         world.live_for(Duration::from_secs(after));
         let task = world.claims(service)[0].clone();
         world.report(&task, TaskState::Failed);
@@ -297,7 +297,7 @@ fn a_task_that_dies_within_the_monitored_time_counts_and_later_does_not() {
 }
 
 #[test]
-fn a_second_update_overtakes_the_first() {
+fn a_second_update_supersedes_the_first() {
     let mut world = World::new(2);
     let service = rolling(&mut world, 4, |_| {});
     world.settle();
@@ -310,7 +310,7 @@ fn a_second_update_overtakes_the_first() {
 }
 
 #[test]
-fn an_update_that_only_changes_placement_leaves_alone_what_is_placed_well() {
+fn a_placement_update_keeps_tasks_on_eligible_nodes() {
     let mut world = World::new(2);
     world.label(1, "disk", "ssd");
     let service = world.create(spec("web", 2));
@@ -344,7 +344,7 @@ fn an_unschedulable_task_does_not_block_its_own_update() {
 }
 
 #[test]
-fn a_global_service_rolls_and_passes_over_a_node_that_is_down() {
+fn a_global_rollout_skips_a_down_node() {
     let mut world = World::new(3);
     let mut everywhere = spec("agent", 0);
     everywhere.mode = ServiceMode::Global;
@@ -358,7 +358,7 @@ fn a_global_service_rolls_and_passes_over_a_node_that_is_down() {
     assert_eq!(state(&world, service), UpdateState::Completed);
     world.hear(3);
     world.live();
-    assert_eq!(updated(&world, service), 3, "it follows when it is back");
+    assert_eq!(updated(&world, service), 3, "it is updated on return");
 }
 
 #[test]
@@ -372,10 +372,10 @@ fn fifty_slots_roll_in_as_many_rounds_as_there_are_steps() {
         assert!(entries < 400);
     }
     assert_eq!(updated(&world, service), 50);
-    assert!(entries <= 102, "stop, start, and one to say it is done: {entries}");
+    assert!(entries <= 102, "expected stop, start and completion: {entries}");
 }
 
-/// A service of two replicas that fill the only node; updates start first.
+/// A start-first service whose two replicas fill the only node.
 fn on_a_full_board(world: &mut World) -> ServiceId {
     let mut web = spec("web", 2);
     Arc::make_mut(&mut web.task).resources.reserved_memory_bytes = 512 * MIB;
@@ -390,7 +390,7 @@ fn waiting(world: &World, service: ServiceId) -> usize {
 }
 
 #[test]
-fn an_update_taken_back_before_its_successor_ran_leaves_the_running_tasks_alone() {
+fn a_rollback_before_the_successor_ran_keeps_the_running_tasks() {
     let mut world = World::new(1);
     let service = on_a_full_board(&mut world);
     let before: Vec<_> = world.claims(service).iter().map(|task| task.id).collect();
@@ -417,7 +417,7 @@ fn a_pending_successor_counts_towards_the_next_rollouts_parallelism() {
 }
 
 #[test]
-fn a_waiting_successor_that_is_no_longer_wanted_does_not_take_its_predecessors_room() {
+fn an_outdated_pending_successor_does_not_displace_its_predecessor() {
     let mut world = World::new(1);
     let service = on_a_full_board(&mut world);
     world.change_task(service, |task| task.force_update = 1);
@@ -429,7 +429,7 @@ fn a_waiting_successor_that_is_no_longer_wanted_does_not_take_its_predecessors_r
 }
 
 #[test]
-fn a_task_of_a_roll_out_that_is_lost_before_it_ran_keeps_its_slot_busy() {
+fn a_rollout_task_lost_before_it_ran_keeps_its_slot_busy() {
     let mut world = World::new(3);
     let service = rolling(&mut world, 3, |_| {});
     world.settle();
@@ -444,13 +444,13 @@ fn a_task_of_a_roll_out_that_is_lost_before_it_ran_keeps_its_slot_busy() {
     world.settle();
     let claims = world.claims(service);
     let changing: Vec<_> = claims.iter().filter(|task| task.cause != TaskCause::Created).collect();
-    assert_eq!(changing.len(), 1, "the roll-out took another slot");
+    assert_eq!(changing.len(), 1, "the rollout took another slot");
     assert_eq!((changing[0].slot, changing[0].cause), (first.slot, TaskCause::Updated));
     assert_ne!(changing[0].id, first.id);
 }
 
 #[test]
-fn a_successor_of_an_earlier_roll_out_that_is_wanted_again_keeps_its_slot_busy() {
+fn an_earlier_successor_that_is_current_again_keeps_its_slot_busy() {
     let mut world = World::new(1);
     let service = on_a_full_board(&mut world);
     world.change_task(service, |task| task.force_update = 1);
@@ -460,10 +460,10 @@ fn a_successor_of_an_earlier_roll_out_that_is_wanted_again_keeps_its_slot_busy()
     let (id, version) = (service, Version(0));
     world.apply(vec![Command::RollbackService { id, version, message, reason: None }]);
     world.settle();
-    assert_eq!(waiting(&world, service), 1, "the roll-out took another slot");
+    assert_eq!(waiting(&world, service), 1, "the rollout took another slot");
     world.pass(crate::timing::ROOM_PATIENCE);
     world.settle();
-    assert_eq!(world.spread(service), [1], "both tasks gave way at the same time");
+    assert_eq!(world.spread(service), [1], "both tasks stopped at the same time");
 }
 
 #[test]

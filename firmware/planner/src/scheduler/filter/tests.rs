@@ -63,7 +63,7 @@ fn every_attribute_can_be_constrained_both_ways() {
 }
 
 #[test]
-fn a_label_that_is_not_there_is_unequal_to_everything() {
+fn a_missing_label_is_unequal_to_every_value() {
     assert!(!holds("node.labels.none", ConstraintOperator::Equal, ""));
     assert!(holds("node.labels.none", ConstraintOperator::NotEqual, "x"));
 }

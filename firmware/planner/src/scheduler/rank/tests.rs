@@ -78,7 +78,7 @@ fn a_move_is_a_gain_only_where_it_makes_a_count_more_even() {
 }
 
 #[test]
-fn a_gain_for_a_preference_is_worth_more_than_one_for_the_nodes() {
+fn a_preference_gain_outranks_a_per_node_gain() {
     with_boards(&shelves(), |view| {
         let claims = [3, 0, 1, 0];
         let task_counts = task_counts(&claims);

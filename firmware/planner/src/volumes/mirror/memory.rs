@@ -1,4 +1,4 @@
-//! What a daemon remembers about one copy. Forgetting it is always safe.
+//! A daemon's in-memory state for one copy. Losing it is always safe.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub struct Memory {
     pub(super) claim: Option<u64>,
     /// Whether the last step was a committed `Drop`.
     pub(super) may_resume: bool,
-    /// The copy that the device was told to connect to.
+    /// The copy that the device was configured to connect to.
     pub(super) peer: Option<CopyId>,
     /// The connection attempts since one succeeded or was cancelled.
     pub(super) connects: u32,

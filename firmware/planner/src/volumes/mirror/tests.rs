@@ -2,7 +2,7 @@ use bramble_cluster::{ReplicaFailure, ReplicationStep as Proposal, Timestamp};
 
 use super::*;
 
-/// One node of a healthy pair, whose record changes only when the test says so.
+/// One node of a healthy pair, whose record changes only when the test updates it.
 struct Node {
     id: NodeId,
     volume: Volume,

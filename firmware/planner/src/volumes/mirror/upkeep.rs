@@ -1,4 +1,4 @@
-//! What a node does for a working copy: verification, and growth before it is full.
+//! Maintenance of a working copy: verification, and growth before it is full.
 //!
 //! DRBD starts a verification or a resize by waiting for the device's pending I/O, under the lock
 //! that every other command needs. A connected primary that loses its peer at that moment could
@@ -68,7 +68,7 @@ impl Situation<'_> {
         (is_due && larger > size).then_some(Step::Propose(ReplicationStep::Grow(larger)))
     }
 
-    /// Grows the device once both images have room. Each node does so before it connects again, so
+    /// Grows the device once both images have space. Each node does so before it connects again, so
     /// that the new space needs no resync.
     pub(super) fn grow_device(&self, device: Device) -> Option<Step> {
         let size = self.replication.size;

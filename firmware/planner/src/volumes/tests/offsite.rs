@@ -1,4 +1,4 @@
-//! What a restore from an off-site backup does with the volumes that it finds.
+//! Tests of how an off-site restore treats existing volumes.
 
 use bramble_cluster::{
     ReplicationCommand, VolumeCommand, VolumeId,
@@ -65,7 +65,7 @@ fn a_replicated_volume_with_a_copy_is_replaced_only_with_consent() {
 }
 
 #[test]
-fn a_restored_volume_that_is_lost_again_uses_its_predecessor_s_backup() {
+fn a_restored_volume_that_is_lost_again_uses_its_predecessors_backup() {
     let mut site = Site::new();
     let saved = site.put(2, "data").id;
     site.deploy(with("db", 1, &["data"]));

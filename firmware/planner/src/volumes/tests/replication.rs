@@ -1,4 +1,4 @@
-//! The leader's planning, with nodes that do at once what the record asks of them.
+//! The leader's planning, with nodes that act on the record instantly.
 
 mod damage;
 mod protection;

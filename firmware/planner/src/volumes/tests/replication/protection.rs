@@ -1,4 +1,4 @@
-//! Policies that replicate and back up a stack, with nodes that do at once what is asked of them.
+//! Policies that replicate and back up a stack, with nodes that act instantly.
 
 use bramble_cluster::{
     BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupPolicy, DesiredState, ProtectionCommand, STACK_LABEL,
