@@ -92,7 +92,7 @@ impl SystemClock {
     }
 }
 
-/// Time since boot, suspended time included. Every Linux has this clock.
+/// The time since boot, including suspend. Every Linux kernel supports this clock.
 fn since_boot() -> Duration {
     clock_gettime(ClockId::CLOCK_BOOTTIME).map(Duration::from).unwrap_or_default()
 }
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_restarted_daemon_reads_the_same_clock() {
-        let run = tempfile::tempdir().expect("a folder");
+        let run = tempfile::tempdir().expect("a directory");
         let first = BoardClock::load(run.path()).expect("a clock");
         let second = BoardClock::load(run.path()).expect("a clock");
         assert_eq!(first, second);
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn a_clock_from_another_boot_is_ignored() {
-        let run = tempfile::tempdir().expect("a folder");
+        let run = tempfile::tempdir().expect("a directory");
         let stored = Stored::V1 { boot_id: "other".to_owned(), booted_at: Timestamp::default() };
         let bytes = postcard::to_stdvec(&stored).expect("encodes");
         fs::write(run.path().join(FILE), bytes).expect("writes");

@@ -362,7 +362,7 @@ impl Agent {
     }
 }
 
-/// Reads what the previous daemon and the previous boot left.
+/// Reads the state left by the previous daemon and the previous boot.
 fn load(
     config: &AgentConfig,
     surroundings: &Surroundings,

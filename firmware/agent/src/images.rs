@@ -54,7 +54,7 @@ pub(crate) struct Wanted<'a> {
     pub(crate) is_named: bool,
     pub(crate) image: Option<Digest>,
     pub(crate) holders: &'a [Peer],
-    /// The registry credentials; `None` if the registry must not be asked.
+    /// The registry credentials; `None` if the registry must not be contacted.
     pub(crate) login: Option<&'a Content>,
 }
 
@@ -117,7 +117,7 @@ impl Images {
         ))
     }
 
-    /// One attempt.
+    /// Makes one attempt to fetch a task's image.
     async fn fetch(&self, task: &AssignedTask, name: &ImageName) -> Result<StoredImage, PullError> {
         let wanted = Wanted {
             name,

@@ -71,7 +71,7 @@ struct LeadersWord {
     confirmed_at: Option<Timestamp>,
     /// Simultaneous readings of the cluster clock and the node clock.
     clocks: Option<(Timestamp, Timestamp)>,
-    /// Whether an assignment came in this session.
+    /// Whether an assignment arrived in this session.
     has_assigned: bool,
 }
 
@@ -204,7 +204,8 @@ impl Orders {
         self.0.current.send_modify(|current| current.may_leave = true);
     }
 
-    /// The heartbeat sent at `sent_at` was answered by a leader whose quorum was `quorum_age` old.
+    /// Records the response to the heartbeat sent at `sent_at`. The leader had last confirmed its
+    /// quorum `quorum_age` earlier.
     pub(crate) fn confirm(&self, sent_at: Timestamp, quorum_age: Duration, cluster_now: Timestamp) {
         let confirmed_at = sent_at - quorum_age;
         let now = self.now();

@@ -9,7 +9,7 @@ use std::{
 use bramble_cluster::{TaskId, TaskReport, TaskState, limits};
 use tokio::sync::Notify;
 
-/// A task that passes through a state in less time than this never costs a log entry for it.
+/// A state that lasts less than this is not reported, which saves a log entry.
 const PASSING: Duration = Duration::from_millis(150);
 
 /// An unacknowledged report is resent in the same session after this long.

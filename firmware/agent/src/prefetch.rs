@@ -28,7 +28,7 @@ use crate::{
 const UPDATE_ATTEMPTS: u32 = 3;
 /// The delay between those attempts.
 const UPDATE_RETRY: Duration = Duration::from_secs(3);
-/// The delay after a failure that repeating soon would only wear the disk for.
+/// The retry delay for failures where an early retry would only wear the disk.
 const SLOW_RETRY: Duration = Duration::from_secs(6 * 3_600);
 /// A spare copy waits this long, so that it does not compete with the failover that called for it.
 const SPARE_DELAY: Duration = Duration::from_secs(2);

@@ -94,7 +94,7 @@ mod tests {
         let (sender, mut progress) = watch::channel(Progress::default());
         let running = tokio::spawn(run(Counter { wanted: wants, begun: 0, progress: sender }));
         let settled = progress.wait_for(|progress| progress.is_settled).await.expect("it runs");
-        assert_eq!(settled.rounds, 11, "one for each thing, and one that finds nothing to do");
+        assert_eq!(settled.rounds, 11, "one round per action, and a final idle round");
         drop(settled);
         wanted.send_replace(12);
         progress.wait_for(|progress| progress.rounds > 11 && progress.is_settled).await.unwrap();

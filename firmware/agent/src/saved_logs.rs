@@ -1,4 +1,4 @@
-//! Has the last lines of failed tasks saved, and removes the saved logs of deleted tasks.
+//! Saves the last log lines of failed tasks, and removes the saved logs of deleted tasks.
 
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 

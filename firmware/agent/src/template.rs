@@ -9,11 +9,11 @@ use bramble_containers::SpecError;
 /// The node properties available to templates.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct BoardFacts {
-    /// The node.
+    /// The node's ID.
     pub(crate) id: NodeId,
     /// Its host name.
     pub(crate) hostname: String,
-    /// Its operating system and architecture, `linux`, `arm64`.
+    /// Its OS and architecture, such as `linux` and `arm64`.
     pub(crate) platform: Platform,
 }
 

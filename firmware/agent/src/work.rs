@@ -87,7 +87,7 @@ impl Work {
         work
     }
 
-    /// For [`Self::after`].
+    /// The failed starts to save for [`Self::after`].
     pub(crate) fn refusals(&self) -> Vec<Refusal> {
         let refusal = |(id, task): (&TaskId, &InHand)| match &task.step {
             Step::Refused { error, at } | Step::Failed { error, at } => {
@@ -157,13 +157,13 @@ impl Work {
         self.tasks.get(&id).map_or(&Step::None, |task| &task.step)
     }
 
-    /// A task's container was asked to stop.
+    /// Records that a task's container was sent the stop signal.
     pub(crate) fn signalled(&mut self, id: TaskId, reason: StopReason, now: Timestamp) {
         let stop = Stop { signalled_at: now, killed_at: None, reason };
         self.tasks.entry(id).or_default().stop.get_or_insert(stop);
     }
 
-    /// A task's container was killed.
+    /// Records that a task's container was killed.
     pub(crate) fn killed(&mut self, id: TaskId, reason: StopReason, now: Timestamp) {
         self.signalled(id, reason, now);
         if let Some(stop) = self.tasks.get_mut(&id).and_then(|task| task.stop.as_mut()) {

@@ -24,7 +24,7 @@ const RANGE: usize = 1 << if usize::BITS > 32 { 35 } else { 30 };
 /// A multiple of the page size on every supported board.
 const STEP: usize = 64 << 10;
 
-/// For `#[global_allocator]`.
+/// The allocator to install with `#[global_allocator]`.
 #[derive(Debug)]
 pub struct Allocator;
 

@@ -41,7 +41,7 @@ pub enum DriverError {
     /// A system call failed.
     #[error("failed to {action} {}", path.display())]
     Io {
-        /// What was attempted.
+        /// The attempted action.
         action: &'static str,
         /// The file or device.
         path: PathBuf,

@@ -117,7 +117,7 @@ pub(crate) fn grow(minor: u32, bytes: u64) -> Result {
     ioctl::resize_ext4(&root, bytes / BLOCK_BYTES).context("grow", &point)
 }
 
-/// Oldest first.
+/// The minor's mount points, oldest first.
 pub(crate) fn mount_points(minor: u32) -> Result<Vec<PathBuf>> {
     let table = fs::read(MOUNTINFO).context("read", MOUNTINFO)?;
     Ok(parse_mount_points(&String::from_utf8_lossy(&table), minor))

@@ -35,7 +35,7 @@ pub(crate) const METADATA: &str = "metadata";
 const NEW_DATA: &str = "data.new";
 const NEW_METADATA: &str = "metadata.new";
 
-/// What a new copy holds.
+/// The initial content of a new copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Content {
     /// An empty file system, for a volume's first copy.

@@ -10,10 +10,10 @@ const SECRET_BYTES_MAX: usize = 63;
 const OPTIONS: &str = "--protocol=C --cram-hmac-alg=sha256 --csums-alg=sha256 \
     --max-buffers=1024 --max-epoch-size=1024 --sndbuf-size=512k --rcvbuf-size=512k";
 pub(crate) const VERIFY_OPTION: &str = "--verify-alg=sha256";
-/// Intervals are in seconds and timeouts in tenths. A silent peer is lost after 2 s, and one with
-/// a stalled disk after 15 s.
+/// Intervals are in seconds and timeouts in tenths. An unresponsive peer is lost after 2 s, and one
+/// with a stalled disk after 15 s.
 const WIRED: &str = "--ping-int=1 --ping-timeout=10 --connect-int=1 --timeout=9 --ko-count=17";
-/// The same after 4 s and 15 s.
+/// Like [`WIRED`], with 4 s and 15 s.
 const WIRELESS: &str = "--ping-int=2 --ping-timeout=20 --connect-int=2 --timeout=19 --ko-count=8";
 
 /// One end of a replication link. DRBD authenticates the peer but does not encrypt.

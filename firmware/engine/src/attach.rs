@@ -32,7 +32,7 @@ impl Engine {
     /// Attaches to a container.
     ///
     /// # Errors
-    /// If it is gone, or there are too many attachments.
+    /// If it does not exist, or there are too many attachments.
     pub async fn attach(&self, id: Id) -> Result<Conversation, EngineError> {
         let container = self.get(id)?;
         let (keeper, run) = (self.keeper().clone(), container.state.run);

@@ -15,7 +15,7 @@ use crate::{endpoint::Endpoint, id::Id};
 pub struct Container {
     /// The container's ID.
     pub id: Id,
-    /// Its name, without Docker's slash.
+    /// Its name, without Docker's leading slash.
     pub name: String,
     /// The creation time.
     pub created_at: Timestamp,
@@ -101,9 +101,9 @@ pub struct State {
     pub is_out_of_memory: bool,
     /// The error of a failed start.
     pub error: String,
-    /// When its last run began.
+    /// The start time of the last run.
     pub started_at: Option<Timestamp>,
-    /// When its last run ended.
+    /// The exit time of the last run.
     pub finished_at: Option<Timestamp>,
     /// Whether a user stopped it.
     pub was_stopped: bool,

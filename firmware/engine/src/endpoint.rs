@@ -14,7 +14,7 @@ pub struct Endpoint {
     /// The requested addresses.
     #[serde(rename = "IPAMConfig")]
     pub ipam_config: IpamConfig,
-    /// `container:alias` each.
+    /// Links, as `container:alias`.
     pub links: Vec<String>,
     /// The requested MAC address.
     pub mac_address: String,

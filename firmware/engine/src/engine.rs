@@ -203,7 +203,7 @@ impl Engine {
         drop(self.inner.events.send(event));
     }
 
-    /// Where a container's root file system is mounted, whether it runs or not.
+    /// The mount point of a running or stopped container's root file system.
     ///
     /// # Errors
     /// If it cannot be mounted.

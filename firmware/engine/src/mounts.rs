@@ -34,7 +34,7 @@ impl MountPoint {
     }
 }
 
-/// All mounts of a container. `others` finds those of a container by its name.
+/// Parses all mounts of a container. `others` looks up another container's mounts by name.
 pub(crate) fn read(
     layout: &Layout,
     config: &Config,
@@ -183,7 +183,7 @@ fn propagation(word: &str) -> Option<Propagation> {
     }
 }
 
-/// `size=64m,mode=1777,ro`.
+/// Parses tmpfs options such as `size=64m,mode=1777,ro`.
 fn tmpfs(target: String, options: &str) -> Result<MountPoint, EngineError> {
     let (kind, is_read_only) = MountKind::tmpfs(options).map_err(EngineError::Invalid)?;
     let mut mount = MountPoint {

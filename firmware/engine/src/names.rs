@@ -12,7 +12,7 @@ const ADJECTIVES: [&str; 64] = [
     "quiet", "ready", "rustic", "serene", "sharp", "sincere", "steady", "sturdy", "sunny", "swift",
     "tidy", "upbeat", "vivid", "warm", "witty",
 ];
-/// People to whom computers, networks and gardens owe something.
+/// Notable people in computing, networking and gardening.
 const SURNAMES: [&str; 64] = [
     "allen",
     "babbage",

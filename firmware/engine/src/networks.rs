@@ -134,7 +134,7 @@ pub enum JoinError {
     /// The cluster rejected the attachment.
     #[error(transparent)]
     Refused(Rejection),
-    /// The cluster gave it no address.
+    /// The cluster did not allocate an address.
     #[error("failed to assign an address to container {container}: {reason}")]
     NoAddress {
         /// The container's name.
@@ -214,7 +214,7 @@ impl Networks {
         networks
     }
 
-    /// The network of that name or id.
+    /// Finds a network by name or ID.
     pub fn find(&self, name: &str) -> Option<Network> {
         let networks = self.networks();
         let has_id = |network: &&Network| network.id.to_string() == name;
@@ -225,7 +225,7 @@ impl Networks {
     /// Creates a network.
     ///
     /// # Errors
-    /// If its name or its addresses are taken.
+    /// If its name or subnets are in use.
     pub fn create(&self, spec: NetworkSpec) -> Result<Network, CreateNetworkError> {
         let Surroundings { map, subnets: own, .. } = (self.0.look_around)();
         let draw = || getrandom::u64().unwrap_or_default();
@@ -250,10 +250,10 @@ impl Networks {
         Ok(network)
     }
 
-    /// Removes a network that no running container is on.
+    /// Removes a network.
     ///
     /// # Errors
-    /// If one is.
+    /// If a running container is connected to it.
     pub fn remove(&self, id: NetworkId) -> Result<(), RemoveNetworkError> {
         let users = self.users(id);
         let mut networks = self.networks();
@@ -272,7 +272,7 @@ impl Networks {
         Ok(())
     }
 
-    /// The running containers on a network: their names, runs and addresses there.
+    /// The name, run ID and addresses of each running container on a network.
     pub fn users(&self, id: NetworkId) -> BTreeMap<String, (ContainerId, Vec<IpAddr>)> {
         let containers = Arc::clone(&self.0.links.subscribe().borrow());
         let users = containers.iter().filter_map(|(run, container)| {

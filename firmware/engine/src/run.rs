@@ -40,7 +40,7 @@ pub enum Change {
 }
 
 impl Container {
-    /// What it runs, without the variables of its links.
+    /// The container's effective spec, without the variables of its links.
     pub fn effective_spec(&self) -> EffectiveSpec {
         EffectiveSpec {
             config: self.config.clone(),

@@ -33,7 +33,7 @@ impl Engine {
     pub async fn supervise(self) -> Infallible {
         let mut runs = self.keeper().containers();
         self.take_over().await;
-        // Ends with this future.
+        // The task is aborted when this future is dropped.
         let mut health = JoinSet::new();
         health.spawn(self.clone().tell_health());
         let (mut jobs, mut at_work) = (JoinSet::new(), BTreeSet::new());

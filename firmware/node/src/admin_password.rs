@@ -181,7 +181,7 @@ mod tests {
     fn the_password_on_an_sd_card_is_replaced_in_place() {
         use std::process::Command;
         let run = |command: &mut Command| {
-            let output = command.output().expect("dosfstools and mtools are there");
+            let output = command.output().expect("dosfstools and mtools are installed");
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
             output.stdout
         };

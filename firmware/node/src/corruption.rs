@@ -152,7 +152,7 @@ mod tests {
         assert!(data.join("damaged/consensus/log/1").exists());
         assert!(data.join("volumes/kept/data/words").exists());
         assert!(warnings.texts()[0].contains("as a new one"), "{:?}", warnings.texts());
-        // A second time, with less to lose.
+        // A second recovery with fewer files keeps the rest of the quarantine.
         fs::create_dir(data.join("peering")).unwrap();
         assert!(recover(data, &warnings, &corrupt_identity(data)).unwrap());
         assert!(data.join("damaged/consensus").exists());

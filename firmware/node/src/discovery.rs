@@ -75,7 +75,7 @@ pub struct Discovery {
 /// What a node without a cluster does automatically.
 #[derive(Debug, Clone)]
 pub enum Intent {
-    /// Nothing.
+    /// It waits for a manual request.
     Wait,
     /// It joins, or bootstraps with, nodes that have its cluster key.
     Discover,

@@ -39,7 +39,8 @@ async fn carry_out(control: &Arc<Control>, disk: PathBuf) -> Result<(), String> 
     reset::start(control, is_forced).await.map_err(|error| error.to_string())
 }
 
-/// Spends the request before it has any effect, so that it cannot repeat. Returns whether it is forced.
+/// Consumes the request before it has any effect, so that it cannot repeat. Returns whether it is
+/// forced.
 fn take(disk: &Path) -> Result<Option<bool>, String> {
     let Some((request, word)) = RequestFile::pending(disk, FILE) else { return Ok(None) };
     if word != "reset" && word != "force" {

@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const CHECKS: usize = 10;
 const KERNEL_LINES: usize = 30;
 
-/// What the daemon knows of its node. None of it is secret.
+/// The node's status, as the daemon knows it. None of it is secret.
 #[derive(Debug, Default)]
 struct Facts {
     is_member: bool,

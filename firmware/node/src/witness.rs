@@ -21,7 +21,7 @@ use crate::{
     members,
 };
 
-/// The interval between attempts to join, and between checks of the own address.
+/// The interval between attempts to join, and between checks of its own address.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Why a witness stopped.
@@ -148,7 +148,7 @@ impl Witness {
         }
     }
 
-    /// Advertises the source addresses of the routes to the managers. Interface names do not tell:
+    /// Advertises the source addresses of the routes to the managers. Interface names are no guide:
     /// a router's LAN is a bridge, and its physical interface faces the internet.
     fn update_address(&self) {
         if let Some(address) = self.advertise {

@@ -79,7 +79,7 @@ impl<T: 'static> Future for Blocking<T> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let done = Pin::new(&mut self.0).poll(context);
-        done.map_ok(|value| *value.downcast().expect("it is what the work returned"))
+        done.map_ok(|value| *value.downcast().expect("the closure returned this type"))
     }
 }
 

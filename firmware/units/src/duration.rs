@@ -6,7 +6,7 @@ use crate::parse_decimal;
 
 const SECOND: u64 = 1_000_000_000;
 
-/// What a context accepts besides Go's `1m30s`, `1.5h` and `0`.
+/// The syntax that is accepted besides Go's `1m30s`, `1.5h` and `0`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DurationSyntax {
     /// Nothing else, as in the flags of Docker's CLI.

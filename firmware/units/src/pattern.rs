@@ -106,7 +106,7 @@ impl Pattern {
     }
 }
 
-/// Reads what follows a `[`.
+/// Parses a character class after its `[`.
 fn class(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<Part> {
     let is_negated = rest.next_if(|first| matches!(first, '^' | '!')).is_some();
     let mut ranges = Vec::new();

@@ -101,7 +101,7 @@ pub fn peek_head(file: &mut dyn Read) -> Result<Header, ReadHeadError> {
     serde_json::from_slice(&header).map_err(ReadHeadError::Header)
 }
 
-/// The header's bytes, and its signature.
+/// Reads the raw header and its signature.
 fn split_head(file: &mut dyn Read) -> Result<(Vec<u8>, String), ReadHeadError> {
     let mut start = [0; 16];
     file.read_exact(&mut start).map_err(ReadHeadError::Read)?;

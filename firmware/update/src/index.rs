@@ -36,7 +36,7 @@ pub struct IndexEntry {
 /// An index is invalid or untrusted.
 #[derive(Debug, thiserror::Error)]
 pub enum IndexError {
-    /// The file is something else.
+    /// The file is not an update index.
     #[error("the file is not a Bramble update index")]
     Magic,
     /// The file exceeds [`Index::BYTES_MAX`].

@@ -79,7 +79,7 @@ impl Trust {
         self.0
     }
 
-    /// Whether one of the keys signed the bytes.
+    /// Verifies that one of the keys signed the bytes.
     ///
     /// # Errors
     /// If none did.

@@ -36,7 +36,7 @@ pub struct Config {
     pub open_stdin: bool,
     /// Whether standard input closes when the first attached client leaves.
     pub stdin_once: bool,
-    /// `NAME=value` each.
+    /// Environment variables, as `NAME=value`.
     pub env: Vec<String>,
     /// The arguments, or the whole command if there is no entrypoint.
     #[serde(deserialize_with = "words")]

@@ -17,7 +17,7 @@ pub struct InvalidConfig(pub String);
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HostConfig {
-    /// `source:target[:options]` each.
+    /// Bind mounts and volumes, as `source:target[:options]`.
     pub binds: Vec<String>,
     /// Mounts in the long syntax.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -51,7 +51,7 @@ pub struct HostConfig {
     pub dns_options: Vec<String>,
     /// DNS search domains.
     pub dns_search: Vec<String>,
-    /// `name:address` each.
+    /// Additional `/etc/hosts` entries, as `name:address`.
     pub extra_hosts: Vec<String>,
     /// Additional groups.
     pub group_add: Vec<String>,
@@ -62,7 +62,7 @@ pub struct HostConfig {
     /// The UTS namespace, likewise.
     #[serde(rename = "UTSMode")]
     pub uts_mode: String,
-    /// `container:alias` each.
+    /// Links, as `container:alias`.
     pub links: Vec<String>,
     /// The OOM score adjustment.
     pub oom_score_adj: i32,
@@ -72,7 +72,7 @@ pub struct HostConfig {
     pub readonly_rootfs: bool,
     /// Security options, such as `seccomp=unconfined`.
     pub security_opt: Vec<String>,
-    /// Bytes of `/dev/shm`.
+    /// The size of `/dev/shm` in bytes.
     pub shm_size: i64,
     /// `size`: the limit of the writable layer.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -356,7 +356,7 @@ impl HostConfig {
     }
 }
 
-/// `3`, or `0-3`.
+/// Whether the text is a number or a range, such as `3` or `0-3`.
 fn is_range(text: &str) -> bool {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let number = |text: &str| text.parse::<u16>().ok();

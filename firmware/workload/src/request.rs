@@ -28,7 +28,7 @@ pub struct Workload {
     pub id: ContainerId,
     /// The component that restarts and removes it.
     pub owner: Owner,
-    /// What it runs.
+    /// The effective spec.
     pub spec: EffectiveSpec,
     /// The mounted root file system.
     pub rootfs: PathBuf,
@@ -187,7 +187,7 @@ impl HostConfig {
     }
 }
 
-/// `name:address` as lines of `/etc/hosts`.
+/// Converts `name:address` entries to `/etc/hosts` lines.
 fn hosts(host: &HostConfig, gateway: IpAddr) -> Result<Vec<String>, InvalidConfig> {
     let line = |text: &String| {
         let parts = text.split_once(['=', ':']);

@@ -21,7 +21,7 @@ use crate::{
 /// The file in a task's bundle.
 const FILE: &str = "effective-spec.json";
 
-/// What a container runs.
+/// A container's resolved configuration and mounts.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct EffectiveSpec {
     /// The process and its metadata.

@@ -64,7 +64,7 @@ fn a_task_waits_for_all_its_secrets_and_configs() {
     let secret = file(DocumentKind::Secret, 1, "key");
     let newer = DocumentFile { revision: Version(4), ..secret.clone() };
     let task = task(vec![secret.clone()]);
-    assert_eq!(needed(&task, &known(&[(&newer, "b", false)])), None, "that is another content");
+    assert_eq!(needed(&task, &known(&[(&newer, "b", false)])), None, "a different revision");
     let both = known(&[(&newer, "b", false), (&secret, "a", false)]);
     assert_eq!(needed(&task, &both), Some(known(&[(&secret, "a", false)])));
 }

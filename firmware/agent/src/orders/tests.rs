@@ -46,7 +46,7 @@ fn generation(orders: &Orders) -> Generation {
 
 #[test]
 fn an_older_assignment_is_refused() {
-    let run = tempfile::tempdir().expect("a folder");
+    let run = tempfile::tempdir().expect("a directory");
     let orders = load(run.path());
     orders.take(assignment(2, 10, Vec::new()));
     for (term, version) in [(1, 99), (2, 9)] {
@@ -59,7 +59,7 @@ fn an_older_assignment_is_refused() {
 
 #[test]
 fn a_restarted_daemon_restores_its_assignment_and_rejects_stale_ones() {
-    let run = tempfile::tempdir().expect("a folder");
+    let run = tempfile::tempdir().expect("a directory");
     let given = assignment(2, 10, vec![task(OnPartition::Keep)]);
     load(run.path()).take(Arc::clone(&given));
     let orders = load(run.path());
@@ -70,7 +70,7 @@ fn a_restarted_daemon_restores_its_assignment_and_rejects_stale_ones() {
 
 #[test]
 fn another_clusters_assignment_is_ignored() {
-    let run = tempfile::tempdir().expect("a folder");
+    let run = tempfile::tempdir().expect("a directory");
     load(run.path()).take(assignment(2, 10, Vec::new()));
     let clock = BoardClock::load(run.path()).expect("a clock");
     let orders = Orders::load(run.path(), ClusterId::from_random(4), clock);
@@ -79,7 +79,7 @@ fn another_clusters_assignment_is_ignored() {
 
 #[test]
 fn a_corrupt_record_is_ignored() {
-    let run = tempfile::tempdir().expect("a folder");
+    let run = tempfile::tempdir().expect("a directory");
     load(run.path()).take(assignment(2, 10, vec![task(OnPartition::Keep)]));
     let path = run.path().join("assignment");
     let bytes = std::fs::read(&path).expect("reads");
@@ -89,7 +89,7 @@ fn a_corrupt_record_is_ignored() {
 
 #[test]
 fn the_confirmation_is_saved_only_if_a_task_depends_on_it() {
-    let run = tempfile::tempdir().expect("a folder");
+    let run = tempfile::tempdir().expect("a directory");
     let at = Timestamp::from_millis(5_000);
     let age = Duration::from_millis(200);
     let orders = load(run.path());
@@ -106,10 +106,10 @@ fn the_confirmation_is_saved_only_if_a_task_depends_on_it() {
 
 #[test]
 fn reports_are_stamped_by_the_clusters_clock() {
-    let run = tempfile::tempdir().expect("a folder");
+    let run = tempfile::tempdir().expect("a directory");
     let orders = load(run.path());
     let now = orders.now();
-    assert_eq!(orders.cluster_time(now), now, "nobody has told it yet");
+    assert_eq!(orders.cluster_time(now), now, "no leader has sent it");
     orders.confirm(now, Duration::ZERO, Timestamp::from_millis(1_000_000));
     let told = orders.cluster_time(now - Duration::from_secs(1)).as_millis();
     assert!((998_000..=999_000).contains(&told), "{told}");

@@ -22,10 +22,10 @@ fn a_report_is_kept_until_acknowledged() {
     let now = Instant::now();
     outbox.put(report(1, TaskState::Running), now);
     assert_eq!(sent(&outbox, now), Some((1, vec![TaskState::Running])));
-    assert_eq!(sent(&outbox, now), None, "it is on its way");
+    assert_eq!(sent(&outbox, now), None, "it is in flight");
     assert_eq!(sent(&outbox, now + PATIENCE), Some((2, vec![TaskState::Running])));
     outbox.acknowledge(1);
-    assert!(!outbox.is_empty(), "an answer to a number given up does not count");
+    assert!(!outbox.is_empty(), "a stale acknowledgement is ignored");
     outbox.acknowledge(2);
     assert!(outbox.is_empty());
     assert_eq!(outbox.next_due(), None);
@@ -66,7 +66,7 @@ fn a_newer_report_replaces_one_in_flight() {
     assert_eq!(sent(&outbox, now), Some((2, vec![TaskState::Failed])));
     outbox.put(report(1, TaskState::Running), now);
     outbox.acknowledge(2);
-    assert!(outbox.is_empty(), "a task never goes back");
+    assert!(outbox.is_empty(), "states only advance");
 }
 
 #[test]

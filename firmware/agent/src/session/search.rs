@@ -26,10 +26,10 @@ const ATTEMPT: Duration = Duration::from_secs(3);
 /// The initial delay before retrying a manager that redirected or failed.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 
-/// The pause doubles with each failure in a row, up to this.
+/// The maximum retry delay. The delay doubles with each consecutive failure.
 const PAUSE_MOST: Duration = Duration::from_secs(2);
 
-/// A session that was opened.
+/// A newly opened session.
 pub(super) struct Found {
     pub(super) welcome: Welcome,
     /// The description in its hello.
@@ -70,7 +70,7 @@ pub(super) async fn find(dial: Dial, hello: Hello, managers: watch::Sender<Manag
                     next_start = Instant::now() + STAGGER;
                 }
             }
-            // The sender is ours, so this never fails.
+            // The session holds the sender, so this never fails.
             _ = news.changed() => {}
         }
     }

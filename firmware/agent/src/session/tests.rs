@@ -19,7 +19,7 @@ use tokio::{io::DuplexStream, sync::mpsc, task::JoinHandle, time::timeout};
 use super::*;
 use crate::clock::BoardClock;
 
-/// Nothing here takes this long unless it is broken.
+/// The timeout for every step of these tests.
 const SOON: Duration = Duration::from_secs(3);
 
 /// A stub manager and its incoming connections.
@@ -60,7 +60,7 @@ fn peer(number: u128) -> Peer {
     Peer { id: NodeId::from_random(number), addresses: Vec::new() }
 }
 
-/// A node that knows managers 1 to `count`; those from `dead` on never answer.
+/// A node that knows managers 1 to `count`; those from `dead` on never respond.
 fn world(count: u128, dead: u128) -> World {
     let mut boards = Vec::new();
     let mut doors = BTreeMap::new();
@@ -82,7 +82,7 @@ fn world(count: u128, dead: u128) -> World {
             Ok(Box::new(near) as BoxedStream)
         })
     });
-    let run = tempfile::tempdir().expect("a folder");
+    let run = tempfile::tempdir().expect("a directory");
     let clock = BoardClock::load(run.path()).expect("a clock");
     let orders = Orders::load(run.path(), ClusterId::from_random(9), clock);
     let outbox = Outbox::default();
@@ -130,7 +130,7 @@ impl World {
         let (sender, mut receiver) = leader_side(stream);
         let hello = match receiver.receive().await {
             Ok(Some(NodeMessage::Hello(hello))) => hello,
-            other => panic!("no hello but {other:?}"),
+            other => panic!("expected a hello, got {other:?}"),
         };
         Leading { sender, receiver, hello }
     }
@@ -160,10 +160,10 @@ impl Leading {
 
     async fn receive(&mut self) -> NodeMessage {
         let message = timeout(SOON, self.receiver.receive()).await.expect("in time");
-        message.expect("sound").expect("the session is open")
+        message.expect("valid").expect("the session is open")
     }
 
-    /// The next reports, answering heartbeats on the way.
+    /// Waits for the next reports, and responds to heartbeats meanwhile.
     async fn reports(&mut self) -> (u64, Vec<TaskReport>) {
         loop {
             match self.receive().await {
@@ -252,7 +252,7 @@ async fn a_broken_session_reconnects_and_resends_reports() {
     let mut leading = world.welcomed(1, 1).await;
     world.outbox.put(report(3, TaskState::Failed), Instant::now());
     let (_, reports) = leading.reports().await;
-    assert_eq!(reports.len(), 1, "what was taken is not said again: {reports:?}");
+    assert_eq!(reports.len(), 1, "acknowledged reports are not resent: {reports:?}");
 }
 
 #[tokio::test]
@@ -299,11 +299,11 @@ async fn a_silent_leader_is_replaced_as_soon_as_another_answers() {
     world.until_led_by(2).await;
     let took = silent_since.elapsed();
     assert!(took < Duration::from_millis(1_000), "{took:?}");
-    assert!(took > Duration::from_millis(400), "too hasty: {took:?}");
+    assert!(took > Duration::from_millis(400), "too early: {took:?}");
 }
 
 #[tokio::test]
-async fn a_leader_that_answers_again_is_kept() {
+async fn a_leader_that_responds_again_is_kept() {
     let mut world = world(2, 99);
     world.managers.send_modify(|known| known.leader = Some(peer(1).id));
     let mut first = world.welcomed(1, 1).await;
@@ -369,14 +369,14 @@ async fn a_stale_assignment_is_rejected_from_any_leader() {
     deposed.send(assignment(2, 11)).await;
     let is_eleventh = |current: &crate::orders::Current| {
         let generation = current.assignment.generation;
-        assert_eq!(generation.term, 2, "the deposed leader's order was taken");
+        assert_eq!(generation.term, 2, "a stale assignment was accepted");
         generation.version == Version(11)
     };
     timeout(SOON, current.wait_for(is_eleventh)).await.expect("in time").expect("open");
 }
 
 #[tokio::test]
-async fn an_answered_heartbeat_confirms_the_instant_it_was_sent() {
+async fn a_heartbeat_response_confirms_the_send_time() {
     let mut world = world(1, 99);
     let mut leading = world.welcomed(1, 1).await;
     let before = world.orders.now();

@@ -67,7 +67,7 @@ fn a_task_goes_through_its_phases() {
     assert_eq!(
         observed(&work, None),
         Phase::Starting { since: at(20) },
-        "before the keeper says so"
+        "before the supervisor reports it"
     );
     let starting = Some(ContainerState::Starting);
     assert_eq!(observed(&work, starting), Phase::Starting { since: at(20) });
@@ -100,7 +100,7 @@ fn a_task_goes_through_its_phases() {
 }
 
 #[test]
-fn containers_of_an_earlier_daemon_are_seen_as_they_are() {
+fn containers_of_an_earlier_daemon_are_observed() {
     let work = Work::default();
     assert_eq!(observed(&work, running()), Phase::Running { pid: 7, started_at: at(30) });
     let not_started = ContainerState::NotStarted { reason: "no such file".to_owned(), at: at(5) };
@@ -109,7 +109,7 @@ fn containers_of_an_earlier_daemon_are_seen_as_they_are() {
 }
 
 #[test]
-fn only_the_containers_of_tasks_are_seen() {
+fn only_task_containers_are_observed() {
     let status = |number, owner| {
         let id = ContainerId::from_random(number);
         (id, ContainerStatus { id, owner, state: ContainerState::Starting })

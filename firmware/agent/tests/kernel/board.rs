@@ -35,7 +35,7 @@ use tokio::sync::mpsc;
 
 use crate::leader::{Door, Leader};
 
-/// How long anything may take before a test fails.
+/// The timeout for every step of these tests.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The BusyBox image that every test node has.
 pub(crate) const IMAGE: &str = "docker.io/library/sleeper:latest";
@@ -59,13 +59,13 @@ impl Board {
     /// Returns a node and the listener for its agent's sessions.
     pub(crate) async fn start() -> (Self, Door) {
         assert!(geteuid().is_root(), "these tests make real containers and must run as root");
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let number = BOARDS.fetch_add(1, Ordering::Relaxed);
         let cgroup = format!("/bramble-test/agent-{}-{number}", std::process::id());
         let layout = Layout::new(folder.path().join("run"), folder.path().join("data"), cgroup);
         let mut command = Command::new(STAND_IN);
         command.arg("keep").args([layout.run_dir(), layout.data_dir(), layout.cgroup()]);
-        let keeper = command.spawn().expect("a keeper");
+        let keeper = command.spawn().expect("a supervisor");
         let images = store(folder.path().join("data/images"));
         let image = add_image(&images).await;
         let (door, incoming) = mpsc::channel(8);
@@ -79,7 +79,7 @@ impl Board {
         loop {
             match Keeper::connect(&self.layout.socket()).await {
                 Ok(keeper) => return keeper,
-                Err(error) if begin.elapsed() > TIMEOUT => panic!("no keeper: {error:?}"),
+                Err(error) if begin.elapsed() > TIMEOUT => panic!("no supervisor: {error:?}"),
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
             }
         }
@@ -154,7 +154,7 @@ impl Board {
         }
     }
 
-    /// A task that sleeps until it is asked to stop, and stops at once then.
+    /// A task that sleeps, and exits immediately on the stop signal.
     pub(crate) fn sleeper(&self, number: u128) -> AssignedTask {
         self.task(number, "trap 'exit 0' TERM; while :; do sleep 0.02; done")
     }
@@ -195,7 +195,7 @@ impl Board {
     /// Stops the supervisor and all containers, as a node shutdown does.
     pub(crate) fn end_keeper(&mut self) {
         let pid = Pid::from_raw(self.keeper.id().try_into().expect("a pid"));
-        kill(pid, Signal::SIGTERM).expect("a keeper");
+        kill(pid, Signal::SIGTERM).expect("a supervisor");
         assert!(self.keeper.wait().expect("waits").success());
     }
 
@@ -210,7 +210,7 @@ impl Board {
         mounts.chain(bundles.chain(files).map(|entry| entry.path().display().to_string())).collect()
     }
 
-    /// Waits until nothing is left.
+    /// Waits until no task mounts or bundles remain.
     pub(crate) async fn assert_clean(&self) {
         let begin = Instant::now();
         while !self.leftovers().is_empty() && begin.elapsed() < TIMEOUT {

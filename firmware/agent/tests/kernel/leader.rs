@@ -67,7 +67,7 @@ impl Leader {
     pub(crate) async fn welcome_in(door: &mut Door, term: u64) -> Self {
         let stream = timeout(TIMEOUT, door.incoming.recv()).await.expect("in time").expect("open");
         let (mut sender, mut receiver) = leader_side(stream);
-        let hello = receiver.receive().await.expect("sound").expect("a hello");
+        let hello = receiver.receive().await.expect("valid").expect("a hello");
         assert!(matches!(hello, NodeMessage::Hello(_)), "{hello:?}");
         let now = Timestamp::from_millis(1_000_000);
         let welcome = Welcome { leader: NodeId::from_random(1), term, now, managers: Vec::new() };
@@ -113,7 +113,7 @@ impl Leader {
         self.orders.send(message).await.expect("the session is open");
     }
 
-    /// Waits until each of these tasks was reported to be in this state.
+    /// Waits until each of these tasks has reported this state.
     pub(crate) async fn until(&self, tasks: &[AssignedTask], state: TaskState) {
         let mut reported = self.reported.clone();
         let all = reported.wait_for(|reported| {

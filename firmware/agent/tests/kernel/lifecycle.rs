@@ -26,7 +26,7 @@ fn kill_container(pid: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fifty_tasks_run_soon_and_leave_nothing_behind() {
+async fn fifty_tasks_start_quickly_and_are_cleaned_up() {
     let (board, mut door) = Board::start().await;
     let agent = board.agent().await;
     let mut leader = session(&mut door).await;
@@ -71,7 +71,7 @@ async fn a_killed_container_is_reported_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_that_should_stop_stops_and_keeps_its_log() {
+async fn a_stopped_task_keeps_its_log() {
     let (board, mut door) = Board::start().await;
     let agent = board.agent().await;
     let mut leader = session(&mut door).await;
@@ -80,7 +80,7 @@ async fn a_task_that_should_stop_stops_and_keeps_its_log() {
     leader.until(std::slice::from_ref(&task), TaskState::Running).await;
     let follow = LogQuery { follow: true, ..LogQuery::default() };
     let mut log = agent.logs(task.id, follow).expect("a log");
-    log.next().await.expect("reads").expect("it listens to its signal");
+    log.next().await.expect("reads").expect("it handles the stop signal");
     let stopped = AssignedTask { desired: DesiredState::Shutdown, ..task.clone() };
     leader.assign(std::slice::from_ref(&stopped)).await;
     leader.until(&[stopped], TaskState::Shutdown).await;
@@ -130,7 +130,7 @@ async fn a_restarted_daemon_reattaches_to_its_containers() {
     tokio::time::sleep(Duration::from_millis(300)).await;
     let containers = second.containers();
     assert_eq!(containers.len(), 5);
-    assert!(containers.iter().all(|container| container.task.is_some()), "its orders are known");
+    assert!(containers.iter().all(|container| container.task.is_some()), "its assignment is known");
     assert_eq!(pid(second.keeper(), 1), pids[0]);
 
     let mut leader = Leader::welcome_in(&mut door, 2).await;
@@ -143,7 +143,7 @@ async fn a_restarted_daemon_reattaches_to_its_containers() {
 
 /// The leader may have received the failure and be starting a replacement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restarted_daemon_does_not_start_what_the_last_one_refused() {
+async fn a_restarted_daemon_does_not_start_rejected_tasks() {
     let (board, mut door) = Board::start().await;
     let first = board.agent().await;
     let mut leader = session(&mut door).await;
@@ -180,7 +180,7 @@ async fn standalone_containers_survive_an_empty_assignment() {
     let agent = board.agent().await;
     let mut leader = session(&mut door).await;
     leader.assign(&[]).await;
-    // A task that comes and goes shows that the agent removes what it should.
+    // Assign and remove a task, to prove that the agent's cleanup has run.
     let task = board.sleeper(3);
     leader.assign(std::slice::from_ref(&task)).await;
     leader.until(std::slice::from_ref(&task), TaskState::Running).await;
@@ -188,11 +188,11 @@ async fn standalone_containers_survive_an_empty_assignment() {
     leader.assign(&[]).await;
     let mut containers = keeper.containers();
     let is_gone = containers.wait_for(|all| !all.contains_key(&task.id.into()));
-    tokio::time::timeout(TIMEOUT, is_gone).await.expect("in time").expect("a keeper");
+    tokio::time::timeout(TIMEOUT, is_gone).await.expect("in time").expect("a supervisor");
 
     assert_eq!(keeper.list(), before);
     assert_eq!(keeper.unstarted(), [(created, Owner::Board)]);
-    keeper.start(created).await.expect("nothing of it was taken away");
+    keeper.start(created).await.expect("its files were not removed");
     for id in [running, created] {
         keeper.remove(id).await.expect("removes");
         board.images.unmount(&id.to_string()).await.expect("unmounts");
@@ -259,7 +259,7 @@ async fn a_task_waits_for_an_unavailable_image_and_reports_why() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_image_is_fetched_from_a_peer() {
     let (mut board, mut door) = Board::start().await;
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let holder = store(folder.path().join("images"));
     let builder = ImageBuilder::new()
         .file("bin/busybox", FileContent::Copy("/usr/bin/busybox".into()), 0o755)
@@ -289,7 +289,7 @@ async fn a_missing_image_is_fetched_from_a_peer() {
     leader.assign(std::slice::from_ref(&task)).await;
     leader.until(&[task], TaskState::Running).await;
     let listed = leader.images.borrow().iter().map(|image| image.digest).collect::<BTreeSet<_>>();
-    assert!(listed.contains(&other), "the cluster was told that it is here now");
+    assert!(listed.contains(&other), "the fetched image was reported");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -323,7 +323,7 @@ async fn a_leaving_node_waits_for_permission() {
     assert!(!leaving.is_finished());
     leader.say(LeaderMessage::MayLeave).await;
     assert!(leaving.await.expect("ends"));
-    assert!(!board.agent().await.leave(Duration::from_millis(50)).await, "nobody said it may");
+    assert!(!board.agent().await.leave(Duration::from_millis(50)).await, "no permission");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

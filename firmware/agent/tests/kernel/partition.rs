@@ -35,7 +35,7 @@ async fn a_partitioned_node_stops_only_at_most_once_tasks() {
     let took = cut.elapsed();
     println!("cut off -> tasks that must not run twice ended: {took:?}");
     assert!(took >= CUT_OFF_AFTER - Duration::from_millis(250), "{took:?}");
-    assert!(pid(agent.keeper(), 1).is_some(), "the others run on");
+    assert!(pid(agent.keeper(), 1).is_some(), "the others keep running");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -59,7 +59,7 @@ async fn a_daemon_restart_is_not_a_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_daemon_that_hangs_runs_nothing_twice() {
+async fn at_most_once_tasks_stop_when_the_daemon_hangs() {
     let (board, mut door) = Board::start().await;
     let agent = board.agent().await;
     let mut leader = session(&mut door).await;
@@ -73,5 +73,5 @@ async fn a_daemon_that_hangs_runs_nothing_twice() {
     let mut containers = keeper.containers();
     let gone = containers.wait_for(|_| pid(&keeper, 2).is_none());
     tokio::time::timeout(DOWN_AFTER, gone).await.expect("before others may start").expect("open");
-    assert!(pid(&keeper, 1).is_some(), "the others run on");
+    assert!(pid(&keeper, 1).is_some(), "the others keep running");
 }

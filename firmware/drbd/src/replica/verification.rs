@@ -61,7 +61,7 @@ impl Replica {
     }
 }
 
-/// In ascending order.
+/// The offsets of the marked blocks, in ascending order.
 fn marked_offsets(metadata: &Path, volume_bytes: u64) -> io::Result<Vec<u64>> {
     let (mut file, mut offsets) = (File::open(metadata)?, Vec::new());
     file.seek(SeekFrom::Start(BITMAP_OFFSET))?;
@@ -103,7 +103,8 @@ fn covers(path: &Path, offsets: &[u64]) -> io::Result<bool> {
     while let Some((extent, next)) = ioctl::next_extent(&file, position)? {
         let first = offsets.get(offsets.partition_point(|offset| *offset < extent.start));
         if first.is_some_and(|offset| extent.contains(offset)) {
-            // The owner judges this copy by reading the file, which must come from the disk.
+            // The administrator checks this copy by reading the file, which must come from the
+            // disk.
             fadvise(&file, 0, None, Advice::DontNeed)?;
             return Ok(true);
         }

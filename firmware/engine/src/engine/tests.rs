@@ -36,7 +36,7 @@ async fn containers_are_found_by_id_name_and_id_prefix() {
     for name in [&one.to_string(), "web", "/web", "abc1"] {
         assert_eq!(engine.find(name).unwrap().id, one, "{name}");
     }
-    assert_eq!(engine.find("abc").unwrap().id, two, "a name comes before a beginning");
+    assert_eq!(engine.find("abc").unwrap().id, two, "a name wins over an ID prefix");
     assert!(matches!(engine.find("ab"), Err(EngineError::Ambiguous { .. })));
     for name in ["", "/", "webb", "f"] {
         assert!(matches!(engine.find(name), Err(EngineError::NotFound { .. })), "{name}");
@@ -48,7 +48,7 @@ async fn names_are_unique_and_reusable_after_a_rename() {
     let folder = tempfile::tempdir().unwrap();
     let engine = engine(&folder);
     let (one, two) = (enter(&engine, "1", "web"), enter(&engine, "2", ""));
-    assert!(names::is_name(&engine.get(two).unwrap().name), "who gives no name gets one");
+    assert!(names::is_name(&engine.get(two).unwrap().name), "a name is generated");
     let taken = engine.rename(two, "web").await.unwrap_err().to_string();
     assert!(
         taken.starts_with("Conflict. The container name \"/web\" is already in use by"),
@@ -76,6 +76,6 @@ async fn wait_observes_exits_from_the_time_of_the_call() {
     let mut removed = Box::pin(removed.unwrap());
     assert!(timeout(Duration::from_millis(20), &mut removed).await.is_err());
     engine.erase(id).await.unwrap();
-    assert_eq!(removed.await.code, 7, "who waits for the end of all learns the code");
+    assert_eq!(removed.await.code, 7, "waiting for removal returns the exit code");
     assert!(engine.wait(id, Condition::NextExit).is_err());
 }

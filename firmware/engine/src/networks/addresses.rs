@@ -57,7 +57,7 @@ pub enum AddressError {
     },
 }
 
-/// The subnets of a new network: those that it asks for, or free ones. `draw` is random.
+/// Allocates a new network's subnets: the requested ones, or free ones. `draw` is a random number.
 pub(super) fn choose_subnets(
     spec: &NetworkSpec,
     taken: &[Subnet],
@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(choose(None, None, &[]).as_deref(), Ok("172.18.0.2"));
         assert_eq!(choose(None, None, &["172.18.0.2"]).as_deref(), Ok("172.18.0.4"));
         assert_eq!(choose(Some("172.18.0.4/31"), None, &[]).as_deref(), Ok("172.18.0.4"));
-        assert!(choose(Some("172.18.0.6/31"), None, &["172.18.0.6"]).is_err(), "7 means all");
+        assert!(choose(Some("172.18.0.6/31"), None, &["172.18.0.6"]).is_err(), "broadcast");
         assert_eq!(choose(None, Some("172.18.0.5"), &[]).as_deref(), Ok("172.18.0.5"));
         for wanted in ["172.18.0.1", "172.18.0.3", "172.18.0.4", "10.0.0.1"] {
             assert!(choose(None, Some(wanted), &["172.18.0.4"]).is_err(), "{wanted}");

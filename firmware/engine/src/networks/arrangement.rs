@@ -83,7 +83,7 @@ impl Board<'_> {
         let mut found: Vec<(Found<'_>, &WantedPlace)> = Vec::new();
         for place in &container.wishes.places {
             let network = self.network(&place.network)?;
-            // It may be named by its name and by its id.
+            // The same network may be listed by both name and ID.
             if !found.iter().any(|(known, _)| known.id() == network.id()) {
                 found.push((network, place));
             }
@@ -177,7 +177,7 @@ impl Board<'_> {
     }
 }
 
-/// A network as a container on it sees it.
+/// Describes a network as seen by an attached container.
 fn described(network: &Network, container: &Joining, place: &WantedPlace) -> BoardNetwork {
     BoardNetwork {
         name: network.spec.name.clone(),

@@ -1,7 +1,7 @@
-//! Standalone containers on overlay networks (*guests*), whose addresses the cluster assigns.
+//! Standalone containers on overlay networks, whose addresses the cluster assigns.
 //!
 //! The node proposes changes until the cluster's list matches its own, which covers lost responses,
-//! leader changes and daemon restarts. Removing a guest frees its addresses.
+//! leader changes and daemon restarts. Removing a container frees its addresses.
 
 use std::{collections::BTreeMap, convert::Infallible, pin::Pin, sync::Arc, time::Duration};
 
@@ -29,10 +29,10 @@ pub type Propose = Arc<dyn Fn(Vec<Command>) -> Proposed + Send + Sync>;
 /// The outcomes of the commands, or the reason why the proposal failed.
 pub type Proposed = Pin<Box<dyn Future<Output = Result<Vec<Outcome>, String>> + Send>>;
 
-/// The guests that should be registered.
+/// The containers that should be registered.
 type Wanted = BTreeMap<ContainerId, Guest>;
 
-/// The desired and the registered state of this node's guests.
+/// The desired and the registered state of this node's overlay containers.
 #[derive(Debug)]
 pub(super) struct Guests {
     /// `None` until an earlier daemon's containers have been adopted.
@@ -54,7 +54,7 @@ impl Guests {
         Self { wanted: watch::Sender::new(None), heard: watch::Sender::default() }
     }
 
-    /// Adopts an earlier daemon's guests.
+    /// Adopts an earlier daemon's overlay containers.
     pub(super) fn take_over(&self, guests: Wanted) {
         self.wanted.send_modify(|wanted| wanted.get_or_insert_default().extend(guests));
     }
@@ -75,16 +75,16 @@ impl Guests {
         heard.network(name).map(|(id, network)| (id, network.clone()))
     }
 
-    /// Waits until the cluster has a network of that name or id.
+    /// Waits until the cluster has a network with this name or ID.
     pub(super) async fn until_known(&self, name: &str) {
         let mut heard = self.heard.subscribe();
-        // The sender is ours.
+        // `self` holds the sender, so this never fails.
         drop(heard.wait_for(|heard| heard.network(name).is_some()).await);
     }
 
-    /// Registers a guest and waits for its addresses.
+    /// Registers a container and waits for its addresses.
     pub(super) async fn enter(&self, guest: Guest) -> Result<Vec<Attachment>, JoinError> {
-        // Nothing is proposed until the earlier daemon's guests have been adopted.
+        // Nothing is proposed until the earlier daemon's containers have been adopted.
         drop(self.wanted.subscribe().wait_for(Option::is_some).await);
         let mut heard = self.heard.subscribe();
         let asked = guest.clone();
@@ -111,7 +111,7 @@ impl Guests {
         }
     }
 
-    /// Updates a guest's desired state, which is proposed in the background.
+    /// Updates a container's desired state, which is proposed in the background.
     pub(super) fn put(&self, guest: Guest) {
         let id = guest.id;
         self.heard.send_modify(|heard| drop(heard.refused.remove(&id)));
@@ -133,7 +133,7 @@ impl Guests {
         self.heard.subscribe()
     }
 
-    /// Reconciles the cluster's list of this node's guests.
+    /// Reconciles the cluster's list of this node's overlay containers.
     pub(super) async fn keep(
         &self,
         node: NodeId,
@@ -187,7 +187,7 @@ impl Heard {
         }
     }
 
-    /// A guest's attachments or rejection; `None` while the request is pending.
+    /// A container's attachments or rejection; `None` while the request is pending.
     fn answer(&self, wanted: &Guest) -> Option<Result<Vec<Attachment>, JoinError>> {
         if let Some(rejection) = self.refused.get(&wanted.id) {
             return Some(Err(JoinError::Refused(rejection.clone())));
@@ -226,12 +226,12 @@ impl Heard {
     }
 }
 
-/// A guest's DNS names on each network.
+/// A container's DNS names on each network.
 fn names(guest: &Guest) -> BTreeMap<NetworkId, Vec<String>> {
     guest.places.iter().map(|place| (place.network, place.names.clone())).collect()
 }
 
-/// The commands that bring the cluster's list of this node's guests up to date.
+/// The commands that bring the cluster's list of this node's overlay containers up to date.
 fn news(
     node: NodeId,
     wanted: &Wanted,

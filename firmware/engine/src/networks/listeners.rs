@@ -37,7 +37,7 @@ mod tests {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
         let address = listener.local_addr().expect("it has an address");
         assert!(is_own_listener(address.port()));
-        assert!(!is_own_listener(0), "nobody listens there");
+        assert!(!is_own_listener(0), "the port is not bound");
         // This port is not one that the daemon yields.
         assert!(listens(PortProtocol::Tcp, address.ip(), address.port()));
     }

@@ -16,7 +16,7 @@ const ANY: (u16, u16) = (32_768, 60_999);
 /// A port could not be published.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PortError {
-    /// A container or a service has it.
+    /// A container or a service publishes the port.
     #[error("Bind for {ip}:{port} failed: port is already allocated")]
     Taken {
         /// The host address.
@@ -24,7 +24,7 @@ pub enum PortError {
         /// The host port.
         port: u16,
     },
-    /// The dashboard has it.
+    /// The port is reserved for the dashboard.
     #[error("port {} is reserved for the HTTPS dashboard: choose another port", DASHBOARD_PORT)]
     Dashboard,
     /// A host process has bound it.
@@ -67,7 +67,8 @@ impl TakenPorts {
                 }
             }
         }
-        // Also while the dashboard is not listening: its origin holds the browsers' sessions.
+        // Reserved even while the dashboard is not listening, because its origin holds the
+        // browsers' sessions.
         let anywhere: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
         taken.extend(anywhere.map(|ip| (PortProtocol::Tcp, DASHBOARD_PORT, ip)));
         Self(taken)
@@ -175,7 +176,7 @@ mod tests {
         let reserved = take(&mut taken, want(Some("10.0.0.1"), (7443, 7443))).unwrap_err();
         assert!(reserved.contains("7443 is reserved for the HTTPS dashboard"), "{reserved}");
         assert_eq!(take(&mut taken, want(None, (7443, 7444))), Ok(7444));
-        let listening = take(&mut taken, want(None, (22, 22))).expect_err("a program is there");
+        let listening = take(&mut taken, want(None, (22, 22))).expect_err("the port is bound");
         assert!(listening.contains("address already in use"), "{listening}");
     }
 

@@ -31,7 +31,7 @@ pub(crate) struct Wishes {
 /// A requested endpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct WantedPlace {
-    /// The network's name, or its id.
+    /// The network's name or ID.
     pub(super) network: String,
     /// Additional DNS names on this network.
     pub(super) aliases: Vec<String>,
@@ -126,7 +126,7 @@ fn place(network: &str, endpoint: &Endpoint) -> Result<WantedPlace, InvalidWish>
         .map(|text| text.parse().map_err(|_| invalid("IP address", text)));
     let links = endpoint.links.iter().map(|link| {
         let (theirs, own) = link.split_once(':').unwrap_or((link, link));
-        // Names of containers may begin with Docker's slash.
+        // Container names may have Docker's leading slash.
         (
             own.rsplit('/').next().unwrap_or(own).to_owned(),
             theirs.trim_start_matches('/').to_owned(),
@@ -146,7 +146,7 @@ fn place(network: &str, endpoint: &Endpoint) -> Result<WantedPlace, InvalidWish>
     })
 }
 
-/// `02:42:ac:11:00:09`.
+/// Parses a MAC address such as `02:42:ac:11:00:09`.
 fn hardware_address(text: &str) -> Result<[u8; 6], InvalidWish> {
     let bytes = text.split([':', '-']).map(|byte| u8::from_str_radix(byte, 16).ok());
     let bytes: Option<Vec<u8>> = bytes.collect();
@@ -155,7 +155,7 @@ fn hardware_address(text: &str) -> Result<[u8; 6], InvalidWish> {
     bytes.filter(|bytes| bytes[0] & 1 == 0).ok_or_else(|| invalid("MAC address", text))
 }
 
-/// `80/tcp`, or `80`.
+/// Parses a container port such as `80/tcp` or `80`.
 fn target(text: &str) -> Result<(u16, PortProtocol), InvalidWish> {
     let (port, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     let protocol = match protocol {

@@ -15,7 +15,7 @@ pub(super) async fn run(control: &Control, peering: &Peering, sources: &Sources)
     let member = membership.wait_for(|it| it.member().is_some());
     let Some(cluster) = member.await.ok().and_then(|it| Some(it.member()?.cluster)) else { return };
     let record = sources.run_dir.join(format!("claim-{cluster}"));
-    // A card keeps its data through a reset, and a Linux host's files are always at stake.
+    // An appliance keeps its data through a reset, and a Linux host's files are always at stake.
     let is_at_risk =
         if sources.card.is_some() { has_data(&sources.data_dir) } else { sources.was_member };
     if is_at_risk && !record.exists() {

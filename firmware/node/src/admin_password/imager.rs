@@ -1,5 +1,5 @@
-//! The password from Raspberry Pi Imager. It stays on the card until the cluster has a hash of its
-//! own: before the first sign-in, a new cluster may still dissolve into another.
+//! The password from Raspberry Pi Imager. It stays on the SD card until the cluster has a hash of
+//! its own: before the first sign-in, a new cluster may still dissolve into another.
 
 use std::{fs, path::PathBuf, time::Duration};
 
@@ -63,7 +63,7 @@ impl Script {
         }
     }
 
-    /// On a card, the file keeps its length and its sectors, so no metadata is written.
+    /// On an SD card, the file keeps its length and its sectors, so no metadata is written.
     fn erase(&self) -> Result<()> {
         if let Some(device) = &self.disk {
             let (mut medium, start, length) = first_partition(device)?;

@@ -10,9 +10,9 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::{CurrentAgent, HealthWarnings};
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// The interval until the first leader answers.
+/// The interval until the first leader responds.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(100);
-/// A peer whose clock differs by more is asked again.
+/// A peer whose clock differs by more is queried again.
 const TOLERANCE: Duration = Duration::from_secs(10);
 /// Nodes reach their time servers at different moments, so a warning waits this long.
 const WARN_AFTER: Duration = Duration::from_secs(20);

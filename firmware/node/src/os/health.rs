@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_api_that_accepts_and_never_answers_does_not_hold_up_the_verdict() {
+    async fn an_unresponsive_api_does_not_block_the_health_check() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = |name: &str| directory.path().join(name);
         let generous = Duration::from_secs(60);

@@ -1,4 +1,4 @@
-//! What the image builder recorded in an appliance's root file system.
+//! The metadata that the image builder recorded in an appliance's root file system.
 
 use std::{fs, path::Path, sync::LazyLock};
 

@@ -21,9 +21,9 @@ use tracing::{info, warn};
 
 use crate::HealthWarnings;
 
-/// The longest pause before the first answer. A router can take minutes to get online.
+/// The longest pause before the first response. A router can take minutes to get online.
 const UNSET_PAUSE_MAX: Duration = Duration::from_secs(64);
-/// How long a board without an RTC waits for its first answer before it warns.
+/// How long a board without an RTC waits for its first response before it warns.
 const WARN_AFTER: Duration = Duration::from_secs(600);
 const WARNING: &str = "no time server answers, so dates, schedules and certificates may be wrong: \
                        check the internet connection, or set `[time] servers`";
@@ -32,7 +32,7 @@ const WARNING: &str = "no time server answers, so dates, schedules and certifica
 const DEFAULT_SERVERS: &[&str] =
     &["0.pool.ntp.org", "1.pool.ntp.org", "2.pool.ntp.org", "time.cloudflare.com"];
 
-/// Queries the time when the policy says so, and immediately when the node gets its first address
+/// Queries the time on the policy's schedule, and immediately when the node gets its first address
 /// or its gateway, resolvers or time servers change.
 pub(super) async fn synchronize(
     servers: &[String],

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn without_settings_everything_is_by_dhcp_on_every_interface() {
+    fn the_default_is_dhcp_on_every_interface() {
         let config = read("");
         assert_eq!(uplink(&config, "kitchen"), Settings::new("kitchen"));
         assert_eq!(discovery_interfaces(&config), Interfaces::Physical);

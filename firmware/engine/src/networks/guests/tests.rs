@@ -20,7 +20,7 @@ fn guest(number: u128) -> Guest {
     Guest { id: run(number), node: ME, places: vec![place], ..Guest::default() }
 }
 
-/// A map with one network and these guests, each with the last octet of its address.
+/// A map with one network and these containers, each with the last octet of its address.
 fn map(guests: &[(u128, u8)]) -> NetworkMap {
     let network = MappedNetwork {
         name: "shop".to_owned(),
@@ -45,17 +45,17 @@ fn map(guests: &[(u128, u8)]) -> NetworkMap {
 }
 
 #[test]
-fn only_added_and_removed_guests_are_proposed() {
+fn only_added_and_removed_containers_are_proposed() {
     let wanted: Wanted = [(run(1), guest(1)), (run(2), guest(2))].into();
     let mut map = map(&[(2, 5), (3, 6), (4, 7)]);
-    map.guests.get_mut(&run(4)).expect("a guest").node = NodeId::from_random(9);
+    map.guests.get_mut(&run(4)).expect("a container").node = NodeId::from_random(9);
     let nobody = BTreeMap::new();
     let expected = [Command::RemoveGuest { id: run(3) }, Command::PutGuest(Box::new(guest(1)))];
     assert_eq!(news(ME, &wanted, &map, &nobody), expected);
     let refused = [(run(1), Rejection::NotAttachable { network: "shop".to_owned() })].into();
-    assert_eq!(news(ME, &wanted, &map, &refused), expected[..1], "a refusal is no news");
+    assert_eq!(news(ME, &wanted, &map, &refused), expected[..1], "a rejection is not retried");
     let unheard = NetworkMap { generation: Generation::default(), ..map };
-    assert!(news(ME, &wanted, &unheard, &nobody).is_empty(), "who has heard nothing says nothing");
+    assert!(news(ME, &wanted, &unheard, &nobody).is_empty(), "nothing is proposed without a map");
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn a_container_adopts_an_address_reassigned_during_an_outage() {
     assert_eq!(heard(9).moved(&linked).map(|it| it.places), Some(vec![place(9)]));
 }
 
-/// A stub cluster that accepts or rejects guests immediately.
+/// A stub cluster that accepts or rejects containers immediately.
 async fn with_cluster(guests: &Arc<Guests>, refuses: bool) -> tokio::task::JoinHandle<Infallible> {
     let (sender, maps) = watch::channel(Arc::new(map(&[])));
     let sender = Arc::new(Mutex::new(sender));
@@ -108,13 +108,13 @@ async fn a_container_gets_its_addresses_or_the_rejection() {
     let guests = Arc::new(Guests::new());
     guests.take_over(Wanted::new());
     let cluster = with_cluster(&guests, false).await;
-    let places = guests.enter(guest(1)).await.expect("it is let in");
+    let places = guests.enter(guest(1)).await.expect("it is accepted");
     assert_eq!(places[0].ip.to_string(), "10.0.1.7");
     assert!(guests.network("shop").await.is_some() && guests.known("other").is_none());
     cluster.abort();
     let guests = Arc::new(Guests::new());
     guests.take_over(Wanted::new());
     let _cluster = with_cluster(&guests, true).await;
-    let refused = guests.enter(guest(1)).await.expect_err("it is not for containers");
+    let refused = guests.enter(guest(1)).await.expect_err("it is not attachable");
     assert!(refused.to_string().contains("not manually attachable"), "{refused}");
 }
