@@ -36,13 +36,13 @@ pub fn enter(network: &Path) {
 }
 
 /// Fetches `/` from a server.
-pub fn fetch(from: SocketAddr, patience: Duration) -> io::Result<String> {
-    page(TcpStream::connect_timeout(&from, patience)?, patience)
+pub fn fetch(from: SocketAddr, timeout: Duration) -> io::Result<String> {
+    page(TcpStream::connect_timeout(&from, timeout)?, timeout)
 }
 
 /// Fetches `/` over an open connection.
-pub fn page(mut stream: TcpStream, patience: Duration) -> io::Result<String> {
-    stream.set_read_timeout(Some(patience))?;
+pub fn page(mut stream: TcpStream, timeout: Duration) -> io::Result<String> {
+    stream.set_read_timeout(Some(timeout))?;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;

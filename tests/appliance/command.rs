@@ -72,24 +72,24 @@ pub fn signal(process: u32, signal: Signal) {
 /// `story`.
 pub fn wait_for(
     what: &str,
-    patience: Duration,
+    timeout: Duration,
     story: impl Fn() -> String,
     holds: impl FnMut() -> bool,
 ) -> Duration {
-    wait_at(GLANCE, what, patience, story, holds)
+    wait_at(GLANCE, what, timeout, story, holds)
 }
 
 /// As [`wait_for`], with a custom poll interval.
 pub fn wait_at(
     pace: Duration,
     what: &str,
-    patience: Duration,
+    timeout: Duration,
     story: impl Fn() -> String,
     mut holds: impl FnMut() -> bool,
 ) -> Duration {
     let started = Instant::now();
     while !holds() {
-        assert!(started.elapsed() < patience, "{what}: timed out after {patience:?}\n{}", story());
+        assert!(started.elapsed() < timeout, "{what}: timed out after {timeout:?}\n{}", story());
         std::thread::sleep(pace);
     }
     started.elapsed()

@@ -15,7 +15,7 @@ use crate::{
 };
 
 pub const ADDRESS: &str = "10.77.0.9";
-const PATIENCE: Duration = Duration::from_secs(200);
+const TIMEOUT: Duration = Duration::from_secs(200);
 const PASSWORD: &str = "open sesame";
 /// Sets the admin password in `bramble.toml` with one hash round. The usual number takes an
 /// emulated board 10 s or more.
@@ -85,7 +85,7 @@ impl Computer {
     }
 
     pub fn wait(&self, what: &str, holds: impl FnMut() -> bool) {
-        wait_for(what, PATIENCE, String::new, holds);
+        wait_for(what, TIMEOUT, String::new, holds);
     }
 
     /// Sets the first admin password in the dashboard and downloads client credentials.

@@ -56,13 +56,13 @@ impl Console {
     }
 
     /// Waits for a line that contains `text`. Panics on timeout or if the machine stops first.
-    pub fn wait_for(&self, text: &str, patience: Duration) -> Line {
-        self.wait_after(0, text, patience)
+    pub fn wait_for(&self, text: &str, timeout: Duration) -> Line {
+        self.wait_after(0, text, timeout)
     }
 
     /// As [`Self::wait_for`], but skips the lines before `mark`, a result of [`Self::mark`].
-    pub fn wait_after(&self, mark: usize, text: &str, patience: Duration) -> Line {
-        let deadline = Instant::now() + patience;
+    pub fn wait_after(&self, mark: usize, text: &str, timeout: Duration) -> Line {
+        let deadline = Instant::now() + timeout;
         let (_, changed) = &*self.shared;
         let mut printed = self.printed();
         loop {
@@ -74,7 +74,7 @@ impl Console {
             if printed.is_over || left.is_zero() {
                 let why = if printed.is_over { "before it ended" } else { "in time" };
                 drop(printed);
-                panic!("{} did not print `{text}` {why} ({patience:?})", self.name);
+                panic!("{} did not print `{text}` {why} ({timeout:?})", self.name);
             }
             let waited = changed.wait_timeout(printed, left);
             printed = waited.unwrap_or_else(PoisonError::into_inner).0;

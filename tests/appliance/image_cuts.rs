@@ -32,7 +32,7 @@ const BUSY: Duration = Duration::from_secs(4);
 const BYTES: u64 = 8 << 20;
 /// The address of the segment's registry.
 const REGISTRY: &str = "10.77.0.1:5000";
-const PATIENCE: Duration = Duration::from_secs(200);
+const TIMEOUT: Duration = Duration::from_secs(200);
 
 /// How an image reaches the node.
 #[derive(Debug, Clone, Copy)]
@@ -94,7 +94,7 @@ fn every_image_is_intact_after_a_power_cut_during_a_transfer() {
         for image in &listed {
             user.check(image);
         }
-        let again = user.bring(way, &name, &archive, PATIENCE);
+        let again = user.bring(way, &name, &archive, TIMEOUT);
         assert!(again.status.success(), "{way:?} again: {}", both(&again));
         let image = user.images().into_iter().find(|it| it.contains(&name));
         let image = image.expect("the image has arrived");
@@ -115,7 +115,7 @@ impl User {
     /// Retries until the freshly booted node responds.
     fn insist(&self, arguments: &[&str]) -> String {
         let mut said = String::new();
-        wait_for(&format!("docker {arguments:?}"), PATIENCE, String::new, || {
+        wait_for(&format!("docker {arguments:?}"), TIMEOUT, String::new, || {
             let output = self.docker(arguments);
             said = both(&output);
             output.status.success()
@@ -151,8 +151,8 @@ impl User {
     }
 
     /// Pulls, pushes or builds an image, with a timeout.
-    fn bring(&self, way: Way, name: &str, archive: &Path, patience: Duration) -> Output {
-        let seconds = format!("{:.3}", patience.as_secs_f64().max(0.001));
+    fn bring(&self, way: Way, name: &str, archive: &Path, timeout: Duration) -> Output {
+        let seconds = format!("{:.3}", timeout.as_secs_f64().max(0.001));
         let limit = ["--signal=KILL", &seconds];
         let host = format!("tcp://{}:2376", self.board);
         match way {
@@ -227,7 +227,7 @@ impl Registry {
     fn take(&self, archive: &Path, name: &str) {
         let (from, to) =
             (format!("oci-archive:{}", archive.display()), format!("docker://{REGISTRY}/{name}:1"));
-        wait_for("the registry accepts an image", PATIENCE, String::new, || {
+        wait_for("the registry accepts an image", TIMEOUT, String::new, || {
             let mut copy = in_namespace(&self.namespace, "KILL", "skopeo");
             copy.args(["--insecure-policy", "copy", "--dest-tls-verify=false", &from, &to]);
             copy.output().expect("skopeo is installed (tests/run installs it)").status.success()

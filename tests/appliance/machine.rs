@@ -303,13 +303,13 @@ impl Machine {
     }
 
     /// Waits for QEMU to exit and returns the reason.
-    pub fn wait_for_end(&mut self, patience: Duration) -> End {
+    pub fn wait_for_end(&mut self, timeout: Duration) -> End {
         let story = self.story();
         let what = format!("board{} ends", self.number);
         let running = self.running.as_mut().expect("the machine has power");
         wait_for(
             &what,
-            patience,
+            timeout,
             || story.clone(),
             || !matches!(running.qemu.try_wait(), Ok(None)),
         );

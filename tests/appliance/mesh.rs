@@ -25,14 +25,14 @@ use crate::{
     three_boards::boot_together,
 };
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A function that sends one request to a server.
 type Question = fn(SocketAddr, Duration) -> io::Result<String>;
 
-fn by_datagram(server: SocketAddr, patience: Duration) -> io::Result<String> {
+fn by_datagram(server: SocketAddr, timeout: Duration) -> io::Result<String> {
     let (socket, mut answer) = (UdpSocket::bind("0.0.0.0:0")?, [0; 64]);
-    socket.set_read_timeout(Some(patience))?;
+    socket.set_read_timeout(Some(timeout))?;
     socket.send_to(b"?", server)?;
     let length = socket.recv(&mut answer)?;
     Ok(String::from_utf8_lossy(&answer[..length]).into_owned())
@@ -45,7 +45,7 @@ fn at(board: u8, port: u16) -> SocketAddr {
 /// The responses to five requests that show the client's real address.
 fn answers(computer: &Computer, ask: Question, server: SocketAddr) -> BTreeSet<String> {
     let asking = on(&computer.network(), move || {
-        let answers = (0..5).map_while(|_| ask(server, PATIENCE).ok());
+        let answers = (0..5).map_while(|_| ask(server, TIMEOUT).ok());
         answers.filter(|answer| answer.split(' ').nth(1) == Some(ADDRESS)).collect()
     });
     asking.join().expect("the request was sent")
@@ -118,7 +118,7 @@ fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
         let other = at(board % 3 + 1, 8080);
         // A task may take over a second to respond on an accepted connection, while its emulated
         // node starts the lost node's tasks.
-        let ask = move || page(TcpStream::connect_timeout(&other, FIRST_TRY)?, PATIENCE);
+        let ask = move || page(TcpStream::connect_timeout(&other, FIRST_TRY)?, TIMEOUT);
         let load = Asker::begin(&computer.network(), Duration::from_millis(30), ask);
         let cut = Instant::now();
         segment.set_cable(board, false);

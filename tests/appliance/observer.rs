@@ -36,7 +36,7 @@ const ENDING: Duration = Duration::from_secs(30);
 pub struct Observer {
     namespace: String,
     folder: PathBuf,
-    keeper: Child,
+    supervisor: Child,
     /// The PID of the running client.
     client: Mutex<Option<u32>>,
 }
@@ -68,7 +68,7 @@ impl Observer {
         );
         fs::write(folder.join("bramble.toml"), settings).expect("its settings are written");
         let log = File::create(folder.join("log")).expect("a log");
-        let keeper = in_namespace(&namespace, "TERM", text(&given("BRAMBLE_BINARY")))
+        let supervisor = in_namespace(&namespace, "TERM", text(&given("BRAMBLE_BINARY")))
             .arg("daemon")
             .arg("--config")
             .arg(folder.join("bramble.toml"))
@@ -82,7 +82,7 @@ impl Observer {
             .stderr(log)
             .spawn()
             .expect("nsenter is installed");
-        let observer = Self { namespace, folder, keeper, client: Mutex::default() };
+        let observer = Self { namespace, folder, supervisor, client: Mutex::default() };
         observer.wait("the observer's API responds", || observer.get("/_ping").is_some());
         observer
     }
@@ -319,14 +319,14 @@ impl Drop for Observer {
         if std::thread::panicking() {
             eprintln!("{}", self.story());
         }
-        signal(self.keeper.id(), Signal::TERM);
+        signal(self.supervisor.id(), Signal::TERM);
         let deadline = std::time::Instant::now() + ENDING;
-        while matches!(self.keeper.try_wait(), Ok(None)) && std::time::Instant::now() < deadline {
+        while matches!(self.supervisor.try_wait(), Ok(None)) && std::time::Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(20));
         }
         // Both calls fail only if the process has already exited.
-        let _ = self.keeper.kill();
-        let _ = self.keeper.wait();
+        let _ = self.supervisor.kill();
+        let _ = self.supervisor.wait();
         let _ = try_run("ip", &["netns", "delete", &self.namespace]);
         remove_cgroups(&self.namespace);
     }

@@ -22,7 +22,7 @@ use tokio::runtime::{Handle, Runtime};
 use crate::fabric::Fabric;
 
 /// A timeout far longer than any operation here should take.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node's id.
 pub fn node(number: usize) -> NodeId {
@@ -223,7 +223,7 @@ impl Boards {
             if boards.iter().all(|number| self.state(*number) == first) {
                 return first;
             }
-            assert!(began.elapsed() < PATIENCE, "no agreement: {}", self.describe(&boards));
+            assert!(began.elapsed() < TIMEOUT, "no agreement: {}", self.describe(&boards));
             std::thread::sleep(Duration::from_millis(2));
         }
     }
@@ -241,7 +241,7 @@ impl Boards {
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < PATIENCE, "timed out after {PATIENCE:?}: {what}");
+        assert!(began.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?}: {what}");
         std::thread::sleep(Duration::from_millis(2));
     }
 }

@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use bramble_manager::consensus::ProposeError;
 
-use crate::board::{Boards, PATIENCE, creation, missing, node, wait_until};
+use crate::board::{Boards, TIMEOUT, creation, missing, node, wait_until};
 
 /// Asserts that a proposal fails promptly with a clear error.
 fn assert_no_quorum(boards: &Boards, through: usize, service: usize) {
     let began = Instant::now();
     let error = boards.propose(through, creation(service)).expect_err("there is no quorum");
     println!("refused after {:?}: {error}", began.elapsed());
-    assert!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
+    assert!(began.elapsed() < TIMEOUT, "{:?}", began.elapsed());
     assert_eq!(error.to_string(), "no quorum: 1 of 3 managers reachable");
 }
 
@@ -70,7 +70,7 @@ fn an_in_flight_write_fails_when_the_quorum_is_lost() {
     let began = Instant::now();
     let error = boards.propose(leader, creation(1)).expect_err("there is no quorum");
     println!("refused after {:?}: {error}", began.elapsed());
-    assert!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
+    assert!(began.elapsed() < TIMEOUT, "{:?}", began.elapsed());
     let expected = ProposeError::NoQuorum { reachable: 1, managers: 3, may_apply: true };
     assert_eq!(error, expected);
     for other in (0..3).filter(|it| *it != leader) {

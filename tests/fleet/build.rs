@@ -110,7 +110,7 @@ fn a_build_reports_failures_and_stops_when_its_client_disconnects() {
     lab.wait("the command runs", || !lab.container_processes(1).is_empty());
     client.kill().and_then(|()| client.wait()).expect("it ends");
     lab.wait("the command exits too", || lab.container_processes(1).is_empty());
-    let mounts = format!("/proc/{}/mounts", lab.keeper(1));
+    let mounts = format!("/proc/{}/mounts", lab.supervisor(1));
     lab.wait("nothing stays mounted", || {
         !fs::read_to_string(&mounts).expect("the node has power").contains("/build-")
     });

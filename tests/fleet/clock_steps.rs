@@ -16,7 +16,7 @@ use crate::{
 const JUMP: i64 = 1_461 * 86_400;
 
 fn set_clock(lab: &Lab, node: u8, ahead: i64) {
-    for process in [lab.keeper(node), lab.daemon(node).unwrap()] {
+    for process in [lab.supervisor(node), lab.daemon(node).unwrap()] {
         clock::set(process, ahead).unwrap();
     }
 }

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Startup timeout.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A daemon that stops when the test ends.
 pub struct Dockerd {
@@ -61,7 +61,7 @@ impl Dockerd {
         let began = Instant::now();
         while !dockerd.answers() {
             let log = || fs::read_to_string(dockerd.folder.join("log")).unwrap_or_default();
-            assert!(began.elapsed() < PATIENCE, "dockerd does not respond:\n{}", log());
+            assert!(began.elapsed() < TIMEOUT, "dockerd does not respond:\n{}", log());
             sleep(Duration::from_millis(100));
         }
         dockerd

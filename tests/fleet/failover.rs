@@ -133,7 +133,7 @@ fn a_hung_daemon_is_replaced_and_its_containers_keep_running() {
     let lab = busy_board();
     let before = lab.container_processes(1);
     let own = lab.own_processes(1);
-    let daemon = own.iter().find(|pid| **pid != lab.keeper(1)).expect("it runs").to_string();
+    let daemon = own.iter().find(|pid| **pid != lab.supervisor(1)).expect("it runs").to_string();
     let stopped = Command::new("kill").args(["-STOP", &daemon]).status();
     assert!(stopped.expect("kill is installed").success());
     lab.wait("another daemon responds", || {

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use crate::{http::ask, lab::Lab, network_faults::with_busybox};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Valid seed requests: path, body and follow-up requests on success.
 const REQUESTS: &str = include_str!("fuzz/requests.json");
 const NUMBERS: &str =
@@ -124,7 +124,7 @@ impl Fuzzer {
         }
         let socket = self.lab.socket(1);
         let mut send = |method: &str, to: &str, sent| {
-            let answer = ask(&socket, method, to, sent, PATIENCE);
+            let answer = ask(&socket, method, to, sent, TIMEOUT);
             let answer = answer.unwrap_or_else(|| panic!("{to}: no response after {path} {body}"));
             // Docker also returns 500 when a process cannot start.
             if answer.status == 500 && !to.ends_with("/start") {
@@ -213,7 +213,7 @@ impl Fuzzer {
         let exec = json!({
             "Cmd": ["busybox", "timeout", "-s", "KILL", "1", "cat"], "AttachStdin": true, "AttachStdout": true, "Tty": self.random.percent(50),
         });
-        let made = ask(&self.lab.socket(1), "POST", "/containers/cat/exec", Some(&exec), PATIENCE);
+        let made = ask(&self.lab.socket(1), "POST", "/containers/cat/exec", Some(&exec), TIMEOUT);
         let start = format!(
             "POST /exec/{}/start",
             made.expect("a response").body["Id"].as_str().expect("an id")
@@ -252,7 +252,7 @@ impl Fuzzer {
     /// Sends a request, and returns the response status and the connection.
     fn open(&self, line: &str, headers: &str, body: &[u8]) -> (u16, UnixStream) {
         let mut stream = UnixStream::connect(self.lab.socket(1)).expect("the node listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a valid timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a valid timeout");
         let head = format!(
             "{line} HTTP/1.1\r\nHost: board\r\n{headers}\r\nContent-Length: {}\r\n\r\n",
             body.len()

@@ -25,11 +25,11 @@ pub fn ask(
     method: &str,
     path: &str,
     body: Option<&Value>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Option<Answer> {
     let mut stream = UnixStream::connect(socket).ok()?;
-    stream.set_read_timeout(Some(patience)).ok()?;
-    stream.set_write_timeout(Some(patience)).ok()?;
+    stream.set_read_timeout(Some(timeout)).ok()?;
+    stream.set_write_timeout(Some(timeout)).ok()?;
     let body = body.map(Value::to_string).unwrap_or_default();
     let length = body.len();
     let request = format!(
@@ -49,9 +49,9 @@ pub fn ask(
 }
 
 /// The first line of a stream of JSON.
-pub fn first_line(socket: &Path, path: &str, patience: Duration) -> Option<Value> {
+pub fn first_line(socket: &Path, path: &str, timeout: Duration) -> Option<Value> {
     let mut stream = UnixStream::connect(socket).ok()?;
-    stream.set_read_timeout(Some(patience)).ok()?;
+    stream.set_read_timeout(Some(timeout)).ok()?;
     // HTTP/1.0 avoids chunked encoding.
     write!(stream, "GET {path} HTTP/1.0\r\nHost: board\r\n\r\n").ok()?;
     let mut lines = BufReader::new(stream).lines().map_while(Result::ok);

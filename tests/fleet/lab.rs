@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::http::ask;
 
 /// The timeout for any operation, long enough for a busy host.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 /// The poll interval, and a shorter one for measurements.
 const PAUSE: Duration = Duration::from_millis(50);
 const GLANCE: Duration = Duration::from_millis(10);
@@ -210,8 +210,8 @@ impl Lab {
         let pause = if figures::are_wanted() { GLANCE } else { PAUSE };
         while !holds() {
             assert!(
-                started.elapsed() < PATIENCE,
-                "{what}: timed out after {PATIENCE:?}\n{}",
+                started.elapsed() < TIMEOUT,
+                "{what}: timed out after {TIMEOUT:?}\n{}",
                 self.story()
             );
             std::thread::sleep(pause);
@@ -236,18 +236,18 @@ impl Lab {
     }
 
     /// The PID of a node's supervisor, in the test's PID namespace.
-    pub fn keeper(&self, board: u8) -> u32 {
-        self.try_keeper(board).expect("the node has power")
+    pub fn supervisor(&self, board: u8) -> u32 {
+        self.try_supervisor(board).expect("the node has power")
     }
 
-    fn try_keeper(&self, board: u8) -> Option<u32> {
+    fn try_supervisor(&self, board: u8) -> Option<u32> {
         let text = std::fs::read_to_string(self.folder.join(board.to_string()).join("pid"));
         text.ok()?.trim().parse().ok()
     }
 
     /// A node's daemon, if one runs.
     pub fn daemon(&self, board: u8) -> Option<u32> {
-        children(self.try_keeper(board)?).into_iter().find(|pid| {
+        children(self.try_supervisor(board)?).into_iter().find(|pid| {
             let arguments = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
             arguments.split(|byte| *byte == 0).any(|argument| argument == b"--kept")
         })
@@ -255,13 +255,13 @@ impl Lab {
 
     /// The supervisor and the daemon of a node.
     pub fn own_processes(&self, board: u8) -> Vec<u32> {
-        std::iter::once(self.keeper(board)).chain(self.daemon(board)).collect()
+        std::iter::once(self.supervisor(board)).chain(self.daemon(board)).collect()
     }
 
     /// The init processes of a node's containers.
     pub fn container_processes(&self, board: u8) -> Vec<u32> {
         let own = self.own_processes(board);
-        children(self.keeper(board)).into_iter().filter(|pid| !own.contains(pid)).collect()
+        children(self.supervisor(board)).into_iter().filter(|pid| !own.contains(pid)).collect()
     }
 
     /// The nodes' logs, for failure messages.

@@ -66,7 +66,7 @@ fn saved_logs_outlive_a_reboot_and_are_removed_with_their_tasks() {
     project.await_output("docker logs kept", "marker\nmarker\n");
     project.await_output(&format!("ls {SAVED}/tasks | wc -l"), "0");
 
-    project.run(&format!("kill {}", project.lab.keeper(1)));
+    project.run(&format!("kill {}", project.lab.supervisor(1)));
     project.lab.wait("the node has shut down and starts", || {
         project.lab.try_bramble(&["lab", "start", "1"]).status.success()
     });

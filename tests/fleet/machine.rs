@@ -129,7 +129,7 @@ fn a_lab_is_reachable_only_from_its_host_has_egress_and_cleans_up() {
 
     let board = lab.folder().join("1/resolv.conf");
     fs::write(&board, "nameserver 192.0.2.53\n").expect("the node has resolvers of its own");
-    let seen = fs::read_to_string(format!("/proc/{}/root/etc/resolv.conf", lab.keeper(1)));
+    let seen = fs::read_to_string(format!("/proc/{}/root/etc/resolv.conf", lab.supervisor(1)));
     assert_eq!(seen.expect("the node has the file"), "nameserver 192.0.2.53\n");
 
     assert!(machine.reaches("internet", "192.0.2.10"), "the neighbour reaches the host");

@@ -115,7 +115,7 @@ fn a_node_reaches_self_signed_servers_by_local_names() {
     fs::write(&resolvers, "nameserver 10.67.0.200\n").unwrap();
     assert!(nas.run(&format!(
         "nsenter --target {} --mount --pid mount --bind {resolvers:?} /etc/resolv.conf",
-        lab.keeper(1)
+        lab.supervisor(1)
     )));
     lab.wait("the node reports to the broker", || {
         nas.run("mosquitto_sub -h 127.0.0.1 -t 'bramble/#' -C 1 -W 2")

@@ -201,7 +201,7 @@ fn a_removed_service_leaks_no_network_state_whenever_a_daemon_is_killed() {
             let output = command.args(&arguments[1..]).output().expect("it starts");
             all.push_str(&both(&output));
         }
-        let mounts = std::fs::read_to_string(format!("/proc/{}/mounts", lab.keeper(board)));
+        let mounts = std::fs::read_to_string(format!("/proc/{}/mounts", lab.supervisor(board)));
         let mounts = mounts.expect("the node has power");
         all.extend(
             mounts.lines().filter(|line| line.starts_with("nsfs") && line.contains("links/")),

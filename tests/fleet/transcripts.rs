@@ -23,7 +23,7 @@ use std::{
 use crate::lab::{Lab, both};
 
 /// The timeout for a read-only command to print the expected output.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Poll interval.
 const LOOK_AGAIN: Duration = Duration::from_millis(300);
 /// Substrings that identify a read-only command.
@@ -141,7 +141,7 @@ fn play(
                 known.extend(found);
                 return Ok(());
             }
-            None if only_looks && started.elapsed() < PATIENCE => std::thread::sleep(LOOK_AGAIN),
+            None if only_looks && started.elapsed() < TIMEOUT => std::thread::sleep(LOOK_AGAIN),
             None => return Err(printed),
         }
     }

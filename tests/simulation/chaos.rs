@@ -11,8 +11,8 @@ use super::{
     world::{Event, World, board},
 };
 
-/// [`bramble_planner::timing::KEEPER_KILL_AFTER`], in milliseconds.
-const KEEPER_KILL_AFTER: u64 = bramble_planner::timing::KEEPER_KILL_AFTER.as_millis() as u64;
+/// [`bramble_planner::timing::SUPERVISOR_KILL_AFTER`], in milliseconds.
+const SUPERVISOR_KILL_AFTER: u64 = bramble_planner::timing::SUPERVISOR_KILL_AFTER.as_millis() as u64;
 
 /// The partition that all nodes share in a healthy network.
 const WHOLE: u32 = 0;
@@ -147,7 +147,7 @@ impl World {
         if board.power_life != power_life || confirmed_at > board.leased_at {
             return;
         }
-        let end = board.leased_at.unwrap_or_default() + KEEPER_KILL_AFTER;
+        let end = board.leased_at.unwrap_or_default() + SUPERVISOR_KILL_AFTER;
         if self.now < end {
             return self.schedule(end, Event::LeaseEnd { place, power_life });
         }

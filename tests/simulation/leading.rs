@@ -16,7 +16,7 @@ use super::{
 };
 
 /// How long a leader waits for its own proposal before it plans again.
-const PATIENCE: u64 = 1_000;
+const TIMEOUT: u64 = 1_000;
 
 impl World {
     /// Elects a leader if there is none.
@@ -150,9 +150,9 @@ impl World {
         let origin = Origin::Plan { voters: plan.voters, planned_at, leaving };
         let ticket = self.propose(term, plan.commands, origin);
         if let Some(leadership) = self.consensus.leaderships.get_mut(&term) {
-            leadership.waits_for = Some((ticket, now + PATIENCE));
+            leadership.waits_for = Some((ticket, now + TIMEOUT));
         }
-        self.wake_leader_at(term, now + PATIENCE);
+        self.wake_leader_at(term, now + TIMEOUT);
         Ok(())
     }
 

@@ -9,14 +9,14 @@ const USAGE: &str =
     "usage: cargo simulate [--seed S] [--hours H] [--worlds N] [--trace] [--overtake] [--volumes]";
 
 fn main() -> ExitCode {
-    let Some(wish) = wish(env::args().skip(1)) else {
+    let Some(parse_arguments) = parse_arguments(env::args().skip(1)) else {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
     };
     let started_at = Instant::now();
     let mut total = Summary::default();
-    for seed in (wish.seed..).take(wish.worlds) {
-        match simulate(seed, wish.hours, wish.options) {
+    for seed in (parsed.seed..).take(parsed.worlds) {
+        match simulate(seed, parsed.hours, parsed.options) {
             Ok(summary) => total.add(&summary),
             Err(failure) => {
                 eprintln!("{failure}");
@@ -28,25 +28,25 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-struct Wish {
+struct Arguments {
     seed: u64,
     hours: u64,
     worlds: usize,
     options: Options,
 }
 
-fn wish(mut arguments: impl Iterator<Item = String>) -> Option<Wish> {
-    let mut wish = Wish { seed: 1, hours: 1, worlds: 1, options: Options::default() };
+fn parse_arguments(mut arguments: impl Iterator<Item = String>) -> Option<Arguments> {
+    let mut parsed = Arguments { seed: 1, hours: 1, worlds: 1, options: Options::default() };
     while let Some(name) = arguments.next() {
         match name.as_str() {
-            "--seed" => wish.seed = arguments.next()?.parse().ok()?,
-            "--hours" => wish.hours = arguments.next()?.parse().ok()?,
-            "--worlds" => wish.worlds = arguments.next()?.parse().ok()?,
-            "--volumes" => wish.options.tracks_volumes = true,
-            "--trace" => wish.options.is_traced = true,
-            "--overtake" => wish.options.answers_overtake = true,
+            "--seed" => parsed.seed = arguments.next()?.parse().ok()?,
+            "--hours" => parsed.hours = arguments.next()?.parse().ok()?,
+            "--worlds" => parsed.worlds = arguments.next()?.parse().ok()?,
+            "--volumes" => parsed.options.tracks_volumes = true,
+            "--trace" => parsed.options.is_traced = true,
+            "--overtake" => parsed.options.answers_overtake = true,
             _ => return None,
         }
     }
-    Some(wish)
+    Some(parsed)
 }

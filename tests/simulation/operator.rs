@@ -38,19 +38,19 @@ impl World {
             return self.operate_volumes();
         }
         let Some((term, ..)) = self.leader() else { return };
-        if let Some(command) = self.wish() {
-            let guest = self.leader().and_then(|(_, _, state)| guest_wish(state, self.wishes));
+        if let Some(command) = self.operator_command() {
+            let guest = self.leader().and_then(|(_, _, state)| attachment_command(state, self.operator_commands));
             self.propose(term, [command].into_iter().chain(guest).collect(), Origin::Operator);
         }
     }
 
-    fn wish(&mut self) -> Option<Command> {
-        self.wishes += 1;
-        let number = self.wishes;
+    fn operator_command(&mut self) -> Option<Command> {
+        self.operator_commands += 1;
+        let number = self.operator_commands;
         // A separate generator avoids a conflict with the borrow of the leader's state.
         let mut random = Random::new(self.random.draw());
         let (_, _, state) = self.leader()?;
-        if let Some(command) = network_wish(state, number) {
+        if let Some(command) = network_command(state, number) {
             return Some(command);
         }
         let services: Vec<&Service> = state.services().values().map(AsRef::as_ref).collect();
@@ -75,7 +75,7 @@ impl World {
                 Some(Command::RollbackService { id, version, message: String::new(), reason: None })
             }
             63..70 => Some(Command::RemoveService { id }),
-            70..95 => node_wish(state, &mut random),
+            70..95 => node_command(state, &mut random),
             _ => {
                 let limit = u32::try_from(random.between(0, 3)).unwrap_or(0);
                 // Leases must hold while the timeout grows and shrinks.
@@ -129,7 +129,7 @@ impl World {
 }
 
 /// Creates or removes a network. Removal is rejected while the network is in use.
-fn network_wish(state: &ClusterState, number: u64) -> Option<Command> {
+fn network_command(state: &ClusterState, number: u64) -> Option<Command> {
     let last = state.networks().values().find(|network| !network.spec.is_ingress);
     match (number % 13, last) {
         (3, _) if state.networks().len() < NETWORKS => {
@@ -144,7 +144,7 @@ fn network_wish(state: &ClusterState, number: u64) -> Option<Command> {
 }
 
 /// Attaches or removes a standalone container.
-fn guest_wish(state: &ClusterState, number: u64) -> Option<Command> {
+fn attachment_command(state: &ClusterState, number: u64) -> Option<Command> {
     let network = state.networks().values().find(|network| !network.spec.is_ingress)?;
     if number.is_multiple_of(3) || state.guests().len() >= GUESTS {
         return state.guests().keys().next().map(|id| Command::RemoveGuest { id: *id });
@@ -169,7 +169,7 @@ fn attach(spec: &mut ServiceSpec, state: &ClusterState, number: u64) {
     }
 }
 
-pub(super) fn node_wish(state: &ClusterState, random: &mut Random) -> Option<Command> {
+pub(super) fn node_command(state: &ClusterState, random: &mut Random) -> Option<Command> {
     let nodes: Vec<_> = state.nodes().values().collect();
     let node = *random.pick(&nodes.iter().collect::<Vec<_>>());
     let version = if random.percent(70) { node.version } else { Version(0) };

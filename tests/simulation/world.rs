@@ -93,7 +93,7 @@ pub(super) struct World {
     pub(super) boards: Vec<Board>,
     pub(super) consensus: Consensus,
     /// The count of operator requests, which numbers services and revisions.
-    pub(super) wishes: u64,
+    pub(super) operator_commands: u64,
     pub(super) behaviours: BTreeMap<ServiceId, Behaviour>,
     /// Whether fault injection has stopped.
     pub(super) is_healing: bool,
@@ -122,7 +122,7 @@ impl World {
             conditions,
             boards,
             consensus: Consensus::default(),
-            wishes: 0,
+            operator_commands: 0,
             behaviours: BTreeMap::new(),
             is_healing: false,
             judges: Judges::default(),
@@ -250,8 +250,8 @@ impl World {
         effect: Effect,
     ) -> Verdict {
         let board = &mut self.boards[place];
-        let is_keepers = !matches!(effect, Effect::Prepared { .. } | Effect::Removed);
-        if board.power_life != power_life || (!is_keepers && board.daemon_life != daemon_life) {
+        let is_from_supervisor = !matches!(effect, Effect::Prepared { .. } | Effect::Removed);
+        if board.power_life != power_life || (!is_from_supervisor && board.daemon_life != daemon_life) {
             return Ok(());
         }
         if self.is_healing && matches!(effect, Effect::Crashed { .. }) {

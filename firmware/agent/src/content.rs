@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 use bramble_cluster::{
     CONTENT_ROOT, Digest, Mount, MountKind, NodeId, Peer, Propagation, SUBPATH_LABEL, TaskId, chain,
 };
-use bramble_containers::{Delivery, DeliveryStatus, Keeper, prepare_subpath};
+use bramble_containers::{Delivery, DeliveryStatus, Supervisor, prepare_subpath};
 use bramble_images::FetchError;
 use bramble_threads::blocking;
 use tokio::time::sleep;
@@ -21,7 +21,7 @@ const OPTIONAL_ATTEMPTS: usize = 3;
 /// The preparation of one task's mounts.
 pub(crate) struct Content<'a> {
     pub(crate) images: &'a Images,
-    pub(crate) keeper: &'a Keeper,
+    pub(crate) supervisor: &'a Supervisor,
     pub(crate) node: NodeId,
     pub(crate) task: TaskId,
     /// The name of the task's root file system. Content images are mounted as `NAME.INDEX`.
@@ -61,7 +61,7 @@ impl Content<'_> {
     }
 
     async fn deliver(&self, delivery: Delivery, rootfs: &str, target: &str) -> Result<(), String> {
-        let status = self.keeper.deliver(delivery.clone(), None).await;
+        let status = self.supervisor.deliver(delivery.clone(), None).await;
         let attempts = match status.map_err(|error| chain(&error))? {
             DeliveryStatus::Current => return Ok(()),
             DeliveryStatus::Outdated => OPTIONAL_ATTEMPTS,
@@ -73,7 +73,7 @@ impl Content<'_> {
             return Ok(());
         }
         let content = self.mount(rootfs, delivery.image).await?;
-        self.keeper.deliver(delivery, Some(content)).await.map_err(|error| chain(&error))?;
+        self.supervisor.deliver(delivery, Some(content)).await.map_err(|error| chain(&error))?;
         self.images.store.unmount(rootfs).await.map_err(|error| chain(&error))
     }
 

@@ -15,7 +15,7 @@ pub enum StartError {
 pub enum AgentError {
     /// The supervisor has exited, and its containers with it.
     #[error("lost the connection to the supervisor")]
-    KeeperGone,
+    SupervisorGone,
     /// A component exited unexpectedly.
     #[error("an agent component exited unexpectedly")]
     Ended,

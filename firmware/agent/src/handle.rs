@@ -11,9 +11,9 @@ use std::{
 
 use bramble_cluster::{
     AssignedTask, Assignment, ClusterId, Content, DocumentId, Generation, NetworkMap,
-    NodeDescription, NodeId, TaskId, Timestamp, Vitals,
+    NodeDescription, NodeId, TaskId, Timestamp, SensorReadings,
 };
-use bramble_containers::{ContainerStatus, Keeper, LogError, LogQuery, LogReader};
+use bramble_containers::{ContainerStatus, Supervisor, LogError, LogQuery, LogReader};
 use bramble_host::{Sensors, Sources};
 use bramble_images::ImageStore;
 use bramble_network::{ContainerLinks, mesh::TunnelKeys, serve_containers};
@@ -45,7 +45,7 @@ use crate::{
 };
 
 /// The sensor polling interval.
-const VITALS: Duration = Duration::from_secs(10);
+const SENSOR_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The image garbage collection interval.
 const TIDY: Duration = Duration::from_secs(6 * 3_600);
@@ -97,14 +97,14 @@ pub struct Agent(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     node: NodeId,
-    keeper: Keeper,
+    supervisor: Supervisor,
     images: ImageStore,
     orders: Orders,
     /// The tasks of a cold start, which the assignment may not name.
     saved: Arc<Assignment>,
     outbox: Outbox,
     managers: watch::Sender<Managers>,
-    vitals: watch::Receiver<Vitals>,
+    sensor_readings: watch::Receiver<SensorReadings>,
     listed: watch::Receiver<u64>,
     is_leaving: watch::Sender<bool>,
     address_problem: watch::Receiver<Option<String>>,
@@ -120,11 +120,11 @@ impl Agent {
         config: AgentConfig,
         peering: &Peering,
         own_session: OwnSession,
-        keeper: Keeper,
+        supervisor: Supervisor,
         images: ImageStore,
     ) -> Result<Self, StartError> {
         let surroundings = introduction::surroundings(peering, own_session);
-        let agent = Self::start_in(config, surroundings, keeper, images)?;
+        let agent = Self::start_in(config, surroundings, supervisor, images)?;
         if let Some(incoming) = peering.incoming(Protocol::Blob) {
             let images = agent.images().clone();
             agent.spawn(async {
@@ -147,7 +147,7 @@ impl Agent {
     pub fn start_in(
         config: AgentConfig,
         surroundings: Surroundings,
-        keeper: Keeper,
+        supervisor: Supervisor,
         images: ImageStore,
     ) -> Result<Self, StartError> {
         let (orders, starter) = load(&config, &surroundings)?;
@@ -160,19 +160,19 @@ impl Agent {
         let described = (surroundings.describe)();
         let board = BoardFacts::of(config.node, &described);
         let (links, map) = (config.links, orders.maps().routing());
-        let reloads = Reloads::new(orders.subscribe(), keeper.clone(), board.clone(), map.clone());
+        let reloads = Reloads::new(orders.subscribe(), supervisor.clone(), board.clone(), map.clone());
         let (dial, platform) = (Arc::clone(&surroundings.blobs), described.platform.clone());
         let store = images.clone();
         let supply =
             Images { store, dial, platform, orders: orders.clone(), outbox: outbox.clone() };
 
         let tools =
-            Tools::new(keeper.clone(), supply.clone(), board, links.clone(), devices.clone(), map);
+            Tools::new(supervisor.clone(), supply.clone(), board, links.clone(), devices.clone(), map);
         let jobs = Jobs::new(tools);
-        let containers = (keeper.containers(), keeper.checkups());
+        let containers = (supervisor.containers(), supervisor.health_statuses());
         let runner = Tasks::take_over(orders.clone(), containers, outbox.clone(), jobs, starter);
         let mut sensors = Sensors::new(config.sources, config.data_dir);
-        let (vitals_sender, vitals) = watch::channel(sensors.read());
+        let (sensor_readings_sender, sensor_readings) = watch::channel(sensors.read());
         let (listing_sender, listing) = watch::channel(listing(&images));
         let (listed_sender, listed) = watch::channel(0);
         let (is_leaving, leaving) = watch::channel(false);
@@ -186,7 +186,7 @@ impl Agent {
             describe: Arc::clone(&surroundings.describe),
             images: listing,
             listed: listed_sender,
-            vitals: vitals.clone(),
+            sensor_readings: sensor_readings.clone(),
             devices,
             is_leaving: leaving,
             prefetches: Default::default(),
@@ -195,26 +195,26 @@ impl Agent {
         tasks.spawn(async { reconciler::run(runner.await).await });
         tasks.spawn(reconciler::run(reloads));
         tasks.spawn(crate::links::follow_gates(orders.subscribe(), links.clone()));
-        tasks.spawn(crate::saved_logs::run(orders.subscribe(), keeper.clone()));
+        tasks.spawn(crate::saved_logs::run(orders.subscribe(), supervisor.clone()));
         tasks.spawn(session.prefetches.clone().run(supply));
         tasks.spawn(keep_session(session, keys.clone()));
         watched.keep_watch(config.names_devices);
-        tasks.spawn(lease::renew(orders.clone(), keeper.clone()));
-        tasks.spawn(watch_sensors(sensors, vitals_sender));
+        tasks.spawn(lease::renew(orders.clone(), supervisor.clone()));
+        tasks.spawn(watch_sensors(sensors, sensor_readings_sender));
         tasks.spawn(watch_images(images.clone(), listing_sender));
         tasks.spawn(tidy(images.clone(), orders.map()));
         let (problem, address_problem) = watch::channel(None);
         let routing = (config.node, orders.maps().routing());
-        tasks.spawn(serve_network(routing, links, keeper.layout().dashboard(), keys, problem));
+        tasks.spawn(serve_network(routing, links, supervisor.layout().dashboard(), keys, problem));
         Ok(Self(Arc::new(Inner {
             node: config.node,
-            keeper,
+            supervisor,
             images,
             orders,
             saved,
             outbox,
             managers,
-            vitals,
+            sensor_readings,
             listed,
             is_leaving,
             address_problem,
@@ -258,8 +258,8 @@ impl Agent {
     }
 
     /// The latest sensor readings.
-    pub fn vitals(&self) -> Vitals {
-        self.0.vitals.borrow().clone()
+    pub fn sensor_readings(&self) -> SensorReadings {
+        self.0.sensor_readings.borrow().clone()
     }
 
     /// The containers of this node's tasks, including exited ones.
@@ -273,7 +273,7 @@ impl Agent {
             .chain(&assignment.tasks)
             .map(|task| (task.id, task))
             .collect();
-        let statuses = self.0.keeper.list().into_iter();
+        let statuses = self.0.supervisor.list().into_iter();
         let local = |status: ContainerStatus| {
             let id = status.owner.task()?;
             let task = tasks.get(&id).map(|task| AssignedTask::clone(task));
@@ -300,12 +300,12 @@ impl Agent {
 
     /// Reads the logs of a task on this node.
     pub fn logs(&self, task: TaskId, query: LogQuery) -> Result<LogReader, LogError> {
-        self.0.keeper.logs(task, query)
+        self.0.supervisor.logs(task, query)
     }
 
     /// The supervisor, for running exec processes in containers.
-    pub fn keeper(&self) -> &Keeper {
-        &self.0.keeper
+    pub fn supervisor(&self) -> &Supervisor {
+        &self.0.supervisor
     }
 
     /// This node's image store. Changes are reported to the cluster automatically; see
@@ -323,13 +323,13 @@ impl Agent {
         matches!(timeout(LISTED, known).await, Ok(Ok(_)))
     }
 
-    /// Drains this node before shutdown. Waits up to `patience` until every task that can move runs
+    /// Drains this node before shutdown. Waits up to `time_limit` until every task that can move runs
     /// elsewhere and the final reports have arrived. Returns `false` on timeout.
-    pub async fn leave(&self, patience: Duration) -> bool {
+    pub async fn leave(&self, time_limit: Duration) -> bool {
         self.0.is_leaving.send_replace(true);
         let mut current = self.0.orders.subscribe();
         let may_leave = current.wait_for(|current: &Current| current.may_leave);
-        let left = matches!(timeout(patience, may_leave).await, Ok(Ok(_)));
+        let left = matches!(timeout(time_limit, may_leave).await, Ok(Ok(_)));
         tracing::info!(left, reports_left = !self.0.outbox.is_empty(), "this node is leaving");
         left
     }
@@ -404,14 +404,14 @@ async fn serve_network(
 
 async fn watch_sensors(
     mut sensors: Sensors,
-    vitals: watch::Sender<Vitals>,
+    readings: watch::Sender<SensorReadings>,
 ) -> Result<Infallible, AgentError> {
-    let mut ticks = interval(VITALS);
+    let mut ticks = interval(SENSOR_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks.tick().await;
     loop {
         ticks.tick().await;
-        vitals.send_replace(sensors.read());
+        readings.send_replace(sensors.read());
     }
 }
 

@@ -11,7 +11,7 @@ use bramble_cluster::{
     MountKind, NetworkMap, Propagation, TaskId, chain,
 };
 use bramble_containers::{
-    CallError, ContainerState, Containers, Keeper, NetworkMode, Owner, Refusal,
+    CallError, ContainerState, Containers, Supervisor, NetworkMode, Owner, Refusal,
 };
 use bramble_network::{ContainerLinks, LinkedContainer};
 use bramble_threads::JoinSet;
@@ -87,7 +87,7 @@ struct Turn {
 
 impl Tools {
     pub(crate) fn new(
-        keeper: Keeper,
+        supervisor: Supervisor,
         supply: Images,
         board: BoardFacts,
         links: ContainerLinks,
@@ -95,7 +95,7 @@ impl Tools {
         map: watch::Receiver<Arc<NetworkMap>>,
     ) -> Self {
         let preparing = Arc::new(Semaphore::new(PREPARING));
-        let runtime = Runtime { keeper, images: supply.store.clone() };
+        let runtime = Runtime { supervisor, images: supply.store.clone() };
         Self { runtime, supply, board, links, devices, map, preparing }
     }
 }
@@ -108,7 +108,7 @@ impl Jobs {
     /// Adopts the links of the tasks that an earlier daemon started.
     pub(crate) fn adopt(&self, assignment: &Assignment) {
         let Tools { runtime, links, .. } = &self.tools;
-        let live = live_tasks(&runtime.keeper.containers().borrow());
+        let live = live_tasks(&runtime.supervisor.containers().borrow());
         for task in assignment.tasks.iter().filter(|task| live.contains(&task.id)) {
             if links.namespace(task.id.into()).is_some() {
                 links.adopt(task.id.into(), linked(task));
@@ -120,7 +120,7 @@ impl Jobs {
     /// the root file systems of those that exited.
     pub(crate) async fn clean(&self, assignment: &Assignment) {
         let Tools { runtime, links, .. } = &self.tools;
-        let known = Arc::clone(&runtime.keeper.containers().borrow());
+        let known = Arc::clone(&runtime.supervisor.containers().borrow());
         let live = live_tasks(&known);
         for id in links.left_over() {
             if live.iter().all(|task| ContainerId::from(*task) != id) {
@@ -172,9 +172,9 @@ impl Jobs {
 
     /// Starts a prepared task.
     pub(crate) fn start(&mut self, id: TaskId) {
-        let keeper = self.tools.runtime.keeper.clone();
+        let supervisor = self.tools.runtime.supervisor.clone();
         self.running.spawn(async move {
-            let started = keeper.start(id).await.map(|_| ()).map_err(|error| chain(&error));
+            let started = supervisor.start(id).await.map(|_| ()).map_err(|error| chain(&error));
             Done { id, outcome: Outcome::Started(started) }
         });
     }
@@ -182,10 +182,10 @@ impl Jobs {
     /// Signals a task's container after `pause`. The supervisor kills it after `grace`, which
     /// defaults to the container's stop grace period.
     pub(crate) fn stop(&mut self, id: TaskId, pause: Duration, grace: Option<Duration>) {
-        let keeper = self.tools.runtime.keeper.clone();
+        let supervisor = self.tools.runtime.supervisor.clone();
         self.running.spawn(async move {
             sleep(pause).await;
-            match keeper.stop(id, grace).await {
+            match supervisor.stop(id, grace).await {
                 Ok(()) | Err(CallError::Refused(Refusal::NotFound { .. })) => {}
                 Err(error) => tracing::warn!(%id, error = chain(&error), "failed to stop the task"),
             }
@@ -199,11 +199,11 @@ impl Jobs {
         self.running.spawn(async move {
             let _turn = turn.take().await;
             tools.unlink(id.into()).await;
-            if let Err(error) = tools.runtime.keeper.forget_files(id).await {
+            if let Err(error) = tools.runtime.supervisor.forget_files(id).await {
                 tracing::warn!(%id, error = chain(&error), "failed to remove the task's secrets");
             }
             tools.unmount(id).await;
-            if let Err(error) = tools.runtime.keeper.release_volumes(id).await {
+            if let Err(error) = tools.runtime.supervisor.release_volumes(id).await {
                 tracing::warn!(%id, error = chain(&error), "failed to unmount the task's volumes");
             }
             Done { id, outcome: Outcome::Nothing }
@@ -248,14 +248,14 @@ impl Tools {
             image = self.supply.get(&task) => image?,
             () = give_up.cancelled() => return Err("cancelled".to_owned()),
         };
-        let mounted = volumes::wait_for_mounts(&self.runtime.keeper, &task);
+        let mounted = volumes::wait_for_mounts(&self.runtime.supervisor, &task);
         give_up.run_until_cancelled(mounted).await.ok_or("cancelled")?;
         let board = self.facts_for(&task).await;
-        volumes::verify(&self.runtime.keeper, &board, &task).await?;
+        volumes::verify(&self.runtime.supervisor, &board, &task).await?;
         let mut spec = template::fill(&task, &board).map_err(|error| chain(&error))?;
         let content = Content {
             images: &self.supply,
-            keeper: &self.runtime.keeper,
+            supervisor: &self.runtime.supervisor,
             node: self.board.id,
             task: task.id,
             rootfs: rootfs_name(task.id),
@@ -284,7 +284,7 @@ impl Tools {
             .await
             .map_err(|error| chain(&error))?;
         // A volume that was deleted in the meantime has just been created again, empty.
-        volumes::verify(&self.runtime.keeper, &board, &task).await
+        volumes::verify(&self.runtime.supervisor, &board, &task).await
     }
 
     /// After a boot, the assignment arrives just before the map that has this node's name.
@@ -313,7 +313,7 @@ impl Tools {
 
     /// Records the effective spec of a container that an older release started without one.
     async fn record_spec(&self, task: &AssignedTask) -> Result<(), String> {
-        let (layout, id) = (self.runtime.keeper.layout(), task.id.into());
+        let (layout, id) = (self.runtime.supervisor.layout(), task.id.into());
         if EffectiveSpec::load(layout, id).is_some() {
             return Ok(());
         }
@@ -327,7 +327,7 @@ impl Tools {
     /// `resolv.conf` so that its clients' queries use the tunnel.
     fn share_name_files(&self, task: &AssignedTask, spec: &mut ContainerSpec) {
         let Some(owner) = task.network_of else { return };
-        let bundle = self.runtime.keeper.layout().bundle(owner.into());
+        let bundle = self.runtime.supervisor.layout().bundle(owner.into());
         if spec.hostname.is_empty() {
             let name = std::fs::read_to_string(bundle.join("hostname")).unwrap_or_default();
             name.trim().clone_into(&mut spec.hostname);

@@ -2,12 +2,12 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use bramble_containers::{CallError, Keeper};
+use bramble_containers::{CallError, Supervisor};
 
 use crate::{error::AgentError, orders::Orders};
 
 /// Renews the supervisor's lease on each confirmation from the leader.
-pub(crate) async fn renew(orders: Orders, keeper: Keeper) -> Result<Infallible, AgentError> {
+pub(crate) async fn renew(orders: Orders, supervisor: Supervisor) -> Result<Infallible, AgentError> {
     let mut leases = orders.lease();
     loop {
         leases.changed().await.map_err(|_| AgentError::Ended)?;
@@ -17,12 +17,12 @@ pub(crate) async fn renew(orders: Orders, keeper: Keeper) -> Result<Infallible, 
         if left == Duration::ZERO && !lease.tasks.is_empty() {
             continue;
         }
-        match keeper.lease(lease.tasks, left).await {
+        match supervisor.lease(lease.tasks, left).await {
             Ok(()) => {}
             Err(CallError::Refused(refusal)) => {
                 tracing::debug!(%refusal, "the supervisor is too old to enforce task leases");
             }
-            Err(_) => return Err(AgentError::KeeperGone),
+            Err(_) => return Err(AgentError::SupervisorGone),
         }
     }
 }

@@ -14,7 +14,7 @@ use bramble_cluster::{Assignment, ClusterId, NetworkMap, NodeId, OnPartition, Ta
 use bramble_peering::session::Welcome;
 use bramble_planner::{
     node::is_newer,
-    timing::{CUT_OFF_AFTER, KEEPER_KILL_AFTER},
+    timing::{CUT_OFF_AFTER, SUPERVISOR_KILL_AFTER},
 };
 use tokio::sync::watch;
 
@@ -235,7 +235,7 @@ impl Orders {
             assignment.tasks.iter().filter(|task| task.spec.on_partition == OnPartition::Stop);
         let tasks: Vec<TaskId> = tasks.map(|task| task.id).collect();
         let has_some = !tasks.is_empty();
-        let until = confirmed_at.filter(|_| has_some).map(|at| at + KEEPER_KILL_AFTER);
+        let until = confirmed_at.filter(|_| has_some).map(|at| at + SUPERVISOR_KILL_AFTER);
         let lease = Lease { tasks, until: until.unwrap_or_default() };
         self.0.lease.send_if_modified(|known| {
             let is_new = *known != lease;

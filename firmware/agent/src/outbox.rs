@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 const PASSING: Duration = Duration::from_millis(150);
 
 /// An unacknowledged report is resent in the same session after this long.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reports that the leader has not acknowledged. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -139,7 +139,7 @@ impl Waiting {
 
 impl Report {
     fn send_at(&self) -> Instant {
-        self.sent.map_or(self.due, |sent| sent.at + PATIENCE)
+        self.sent.map_or(self.due, |sent| sent.at + TIMEOUT)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bramble_cluster::{AssignedTask, NetworkMap, TaskId, chain};
-use bramble_containers::{ContainerState, Containers, Keeper};
+use bramble_containers::{ContainerState, Containers, Supervisor};
 use bramble_threads::JoinSet;
 use tokio::{sync::watch, time::sleep};
 
@@ -23,7 +23,7 @@ const RETRY: Duration = Duration::from_secs(5);
 pub(crate) struct Reloads {
     current: watch::Receiver<Current>,
     containers: watch::Receiver<Containers>,
-    keeper: Keeper,
+    supervisor: Supervisor,
     board: BoardFacts,
     map: watch::Receiver<Arc<NetworkMap>>,
     /// The content last delivered to each task.
@@ -35,15 +35,15 @@ pub(crate) struct Reloads {
 impl Reloads {
     pub(crate) fn new(
         current: watch::Receiver<Current>,
-        keeper: Keeper,
+        supervisor: Supervisor,
         board: BoardFacts,
         map: watch::Receiver<Arc<NetworkMap>>,
     ) -> Self {
-        let containers = keeper.containers();
+        let containers = supervisor.containers();
         Self {
             current,
             containers,
-            keeper,
+            supervisor,
             board,
             map,
             given: BTreeMap::new(),
@@ -52,7 +52,7 @@ impl Reloads {
     }
 
     fn give(&mut self, task: &AssignedTask, documents: Documents, signal: u8) {
-        let (id, keeper) = (task.id, self.keeper.clone());
+        let (id, supervisor) = (task.id, self.supervisor.clone());
         let board = self.board.named_by(&self.map.borrow());
         let files = template::fill(task, &board)
             .and_then(|spec| documents::files(task, &board, &spec, &documents));
@@ -60,7 +60,7 @@ impl Reloads {
         match files {
             Err(error) => tracing::warn!(%id, %error, "cannot reload the task's secrets and configs"),
             Ok(files) => drop(self.giving.spawn(async move {
-                let error = keeper.renew_files(id, files, signal.into()).await.err()?;
+                let error = supervisor.renew_files(id, files, signal.into()).await.err()?;
                 tracing::warn!(%id, error = chain(&error), "failed to update the task's secrets and configs");
                 sleep(RETRY).await;
                 Some(id)
@@ -97,7 +97,7 @@ impl Reconcile for Reloads {
     async fn changed(&mut self) -> Result<(), AgentError> {
         tokio::select! {
             changed = self.current.changed() => changed.map_err(|_| AgentError::Ended),
-            changed = self.containers.changed() => changed.map_err(|_| AgentError::KeeperGone),
+            changed = self.containers.changed() => changed.map_err(|_| AgentError::SupervisorGone),
             Some(ended) = self.giving.join_next() => {
                 if let Some(failed) = ended? {
                     self.given.remove(&failed);

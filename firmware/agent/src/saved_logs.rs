@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
 use bramble_cluster::{AssignedTask, ContainerId, DesiredState, Digest, Slot, TaskState};
 use bramble_containers::{
-    ContainerState, Containers, Keeper,
+    ContainerState, Containers, Supervisor,
     logs::{LogSource, LogStore},
 };
 use bramble_images::ImageStore;
@@ -14,9 +14,9 @@ use crate::{error::AgentError, orders::Current};
 
 pub(crate) async fn run(
     mut current: watch::Receiver<Current>,
-    keeper: Keeper,
+    supervisor: Supervisor,
 ) -> Result<Infallible, AgentError> {
-    let mut containers = keeper.containers();
+    let mut containers = supervisor.containers();
     let (mut recorded, mut retained) = (BTreeSet::new(), None);
     loop {
         let Current { assignment, session, .. } = current.borrow_and_update().clone();
@@ -28,7 +28,7 @@ pub(crate) async fn run(
             .tasks
             .iter()
             .filter(|task| has_failed(task, &known) && recorded.insert(ContainerId::from(task.id)))
-            .map(|task| (keeper.layout().log(task.id.into()), task.service.to_string()))
+            .map(|task| (supervisor.layout().log(task.id.into()), task.service.to_string()))
             .collect();
         // Only an assignment from a leader is known to list every task.
         let is_changed = session > 0 && retained.as_ref() != Some(&assigned);
@@ -36,7 +36,7 @@ pub(crate) async fn run(
             retained = Some(assigned.clone());
         }
         if is_changed || !failed.is_empty() {
-            let store = LogStore::new(keeper.layout());
+            let store = LogStore::new(supervisor.layout());
             bramble_threads::blocking(move || {
                 let removed = is_changed.then(|| store.retain_tasks(&assigned));
                 let queued =
@@ -49,7 +49,7 @@ pub(crate) async fn run(
         }
         tokio::select! {
             changed = current.changed() => changed.map_err(|_| AgentError::Ended)?,
-            changed = containers.changed() => changed.map_err(|_| AgentError::KeeperGone)?,
+            changed = containers.changed() => changed.map_err(|_| AgentError::SupervisorGone)?,
         }
     }
 }

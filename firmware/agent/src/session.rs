@@ -10,7 +10,7 @@ pub(crate) mod witness;
 
 use std::{convert::Infallible, sync::Arc};
 
-use bramble_cluster::{Image, NodeDescription, NodeId, Peer, Vitals};
+use bramble_cluster::{Image, NodeDescription, NodeId, Peer, SensorReadings};
 use bramble_peering::{Dial, session::Hello};
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
@@ -66,7 +66,7 @@ pub(crate) struct Session {
     pub(crate) images: watch::Receiver<Listing>,
     /// The number of the last committed image listing.
     pub(crate) listed: watch::Sender<u64>,
-    pub(crate) vitals: watch::Receiver<Vitals>,
+    pub(crate) sensor_readings: watch::Receiver<SensorReadings>,
     pub(crate) devices: Devices,
     pub(crate) is_leaving: watch::Receiver<bool>,
 }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{Assignment, NetworkMap, TaskId, Timestamp};
-use bramble_containers::{Checkups, Containers};
+use bramble_containers::{HealthStatuses, Containers};
 use bramble_planner::node::{KILL_AGAIN_AFTER, NodeAction, NodePlan};
 use tokio::{sync::watch, time::Instant};
 
@@ -26,7 +26,7 @@ pub(crate) struct Tasks {
     orders: Orders,
     current: watch::Receiver<Current>,
     containers: watch::Receiver<Containers>,
-    checkups: watch::Receiver<Checkups>,
+    health_statuses: watch::Receiver<HealthStatuses>,
     outbox: Outbox,
     work: Work,
     jobs: Jobs,
@@ -43,7 +43,7 @@ impl Tasks {
     /// that the mesh's first rules include them.
     pub(crate) fn take_over(
         orders: Orders,
-        (containers, checkups): (watch::Receiver<Containers>, watch::Receiver<Checkups>),
+        (containers, health_statuses): (watch::Receiver<Containers>, watch::Receiver<HealthStatuses>),
         outbox: Outbox,
         jobs: Jobs,
         starter: Starter,
@@ -60,7 +60,7 @@ impl Tasks {
                 orders,
                 current,
                 containers,
-                checkups,
+                health_statuses,
                 outbox,
                 jobs,
                 starter,
@@ -91,7 +91,7 @@ impl Tasks {
             self.outbox.retain(|id| ids.contains(&id));
             self.known = Some(Arc::clone(&assignment));
         }
-        self.work.examine(&containers, &self.checkups.borrow_and_update());
+        self.work.examine(&containers, &self.health_statuses.borrow_and_update());
         for id in self.work.newly_ended(&containers) {
             self.jobs.release(id);
         }
@@ -203,8 +203,8 @@ impl Reconcile for Tasks {
     async fn changed(&mut self) -> Result<(), AgentError> {
         tokio::select! {
             changed = self.current.changed() => changed.map_err(|_| AgentError::Ended)?,
-            changed = self.containers.changed() => changed.map_err(|_| AgentError::KeeperGone)?,
-            changed = self.checkups.changed() => changed.map_err(|_| AgentError::KeeperGone)?,
+            changed = self.containers.changed() => changed.map_err(|_| AgentError::SupervisorGone)?,
+            changed = self.health_statuses.changed() => changed.map_err(|_| AgentError::SupervisorGone)?,
             changed = self.starter.changed() => changed?,
             done = self.jobs.next() => self.done(done),
         }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bramble_cluster::{Assignment, ContainerId, TaskId, TaskReport, TaskSpec, Timestamp};
-use bramble_containers::{Checkups, ContainerState, Containers, Health as Verdict};
+use bramble_containers::{HealthStatuses, ContainerState, Containers, Health as Verdict};
 use bramble_planner::node::{Health, Observed, ObservedTask, Phase, Reported, StopReason};
 use serde::{Deserialize, Serialize};
 
@@ -112,16 +112,16 @@ impl Work {
 
     /// Records the health status of running containers. A container without a status yet may still
     /// have a health check.
-    pub(crate) fn examine(&mut self, containers: &TaskContainers<'_>, checkups: &Checkups) {
+    pub(crate) fn examine(&mut self, containers: &TaskContainers<'_>, health_statuses: &HealthStatuses) {
         let runs = |state: &ContainerState| matches!(state, ContainerState::Running { .. });
         for (id, _) in containers.iter().filter(|(_, state)| runs(state)) {
-            let checkup = checkups.get(&ContainerId::from(*id));
-            self.tasks.entry(*id).or_default().health = match checkup.map(|it| it.health) {
+            let health = health_statuses.get(&ContainerId::from(*id));
+            self.tasks.entry(*id).or_default().health = match health.map(|it| it.health) {
                 Some(Verdict::Untested) => Health::Untested,
                 Some(Verdict::Healthy) => Health::Healthy,
                 None | Some(Verdict::Starting) => Health::Starting,
                 Some(Verdict::Unhealthy) => {
-                    let last = checkup.and_then(|it| it.probes.back());
+                    let last = health.and_then(|it| it.probes.back());
                     Health::Unhealthy {
                         output: last.map(|it| it.output.clone()).unwrap_or_default(),
                     }

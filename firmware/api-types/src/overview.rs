@@ -135,7 +135,8 @@ pub struct NodeOverview {
     /// The number of its running tasks.
     pub tasks_running: usize,
     /// Its sensor readings.
-    pub vitals: Option<Readings>,
+    #[serde(rename = "vitals")]
+    pub sensor_readings: Option<Readings>,
 }
 
 /// A service in a [`ClusterOverview`].

@@ -7,7 +7,7 @@ use std::{
 };
 
 use axum::{body::Bytes, extract::State, response::Response, routing::get};
-use bramble_containers::{Health, KeeperEvent};
+use bramble_containers::{Health, SupervisorEvent};
 use bramble_control::{
     Control,
     events::event::{Event, now},
@@ -106,22 +106,22 @@ fn received<T: Clone>(receiver: broadcast::Receiver<T>) -> impl Stream<Item = T>
 /// The starts and exits of this node's tasks.
 fn task_events(control: &Arc<Control>) -> impl Stream<Item = Event> + use<> {
     let control = Arc::clone(control);
-    received(control.engine.keeper().events()).filter_map(move |event| {
-        let KeeperEvent::Container(status) = event else { return ready(None) };
+    received(control.engine.supervisor().events()).filter_map(move |event| {
+        let SupervisorEvent::Container(status) = event else { return ready(None) };
         ready(Event::of_task(&status, |task| containers::attributes(&control, task)))
     })
 }
 
 /// The health changes of this node's tasks. Traefik adds a backend only after such an event.
 fn health_events(control: &Arc<Control>) -> impl Stream<Item = Event> + use<> {
-    let (control, mut checkups) = (Arc::clone(control), control.engine.keeper().checkups());
-    let first = Arc::clone(&checkups.borrow_and_update());
-    let changes = stream::unfold((checkups, first), |(mut checkups, before)| async move {
-        checkups.changed().await.ok()?;
-        let after = Arc::clone(&checkups.borrow_and_update());
+    let (control, mut health_statuses) = (Arc::clone(control), control.engine.supervisor().health_statuses());
+    let first = Arc::clone(&health_statuses.borrow_and_update());
+    let changes = stream::unfold((health_statuses, first), |(mut health_statuses, before)| async move {
+        health_statuses.changed().await.ok()?;
+        let after = Arc::clone(&health_statuses.borrow_and_update());
         let mut changed = Vec::from_iter(after.iter().map(|(id, it)| (*id, it.health)));
         changed.retain(|(id, health)| before.get(id).is_none_or(|it| it.health != *health));
-        Some((stream::iter(changed), (checkups, after)))
+        Some((stream::iter(changed), (health_statuses, after)))
     });
     let event = move |(id, health)| {
         let action = match health {
@@ -129,7 +129,7 @@ fn health_events(control: &Arc<Control>) -> impl Stream<Item = Event> + use<> {
             Health::Unhealthy => "health_status: unhealthy",
             Health::Untested | Health::Starting => return None,
         };
-        let task = control.engine.keeper().containers().borrow().get(&id)?.owner.task()?;
+        let task = control.engine.supervisor().containers().borrow().get(&id)?.owner.task()?;
         let attributes = containers::attributes(&control, task);
         Some(Event::of_engine(bramble_engine::Event::new("container", action, task, attributes)))
     };

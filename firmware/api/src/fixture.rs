@@ -23,9 +23,9 @@ use bramble_cluster::{
     Access, AccessId, Cluster as ClusterObject, ClusterId, ClusterSpec, ClusterState, Command,
     Digest, Entry, Image, JoinSecrets, NewTask, Node, NodeId, NodeState, Outcome, Restarts, Role,
     ServiceId, Slot, TaskCause, TaskId, TaskReport, TaskState, TaskStatus, Timestamp, Version,
-    Vitals,
+    SensorReadings,
 };
-use bramble_containers::{Keeper, Layout};
+use bramble_containers::{Supervisor, Layout};
 use bramble_control::{
     Control, cluster::Cluster, credentials::token_digest, exec::record::Execs,
     live_view::viewers::Live, password::PasswordVerifier, random::random,
@@ -196,8 +196,8 @@ impl World {
         let images = board.images.take().unwrap_or_else(|| self.images.clone());
         let board = Arc::new(board);
         let folder = self.folder.path().join(format!("board-{number}"));
-        let keeper = Keeper::absent(Layout::new(folder.join("run"), folder, "/"));
-        let (links, layout) = (ContainerLinks::new(PathBuf::new()), keeper.layout());
+        let supervisor = Supervisor::absent(Layout::new(folder.join("run"), folder, "/"));
+        let (links, layout) = (ContainerLinks::new(PathBuf::new()), supervisor.layout());
         std::fs::create_dir_all(layout.data_dir()).expect("a directory");
         let states = self.states.subscribe();
         let look_around: LookAround = Arc::new(move || Surroundings {
@@ -207,7 +207,7 @@ impl World {
         });
         let networks = Networks::open(layout.data_dir(), layout.run_dir(), &links, look_around);
         let networks = networks.expect("a directory");
-        let options = Options { keeper: keeper.clone(), images: images.clone(), networks };
+        let options = Options { supervisor: supervisor.clone(), images: images.clone(), networks };
         let engine = Engine::open(options).expect("a directory");
         let builder = Builder::new(engine.clone());
         let control = Arc::new(Control {
@@ -224,7 +224,7 @@ impl World {
             live: Live::default(),
             backups: bramble_storage::backup::BackupState::open(layout.data_dir()),
             disks: bramble_storage::disks::Disks::new(
-                bramble_containers::Keeper::absent(layout.clone()),
+                bramble_containers::Supervisor::absent(layout.clone()),
                 Default::default(),
                 None,
             ),
@@ -295,9 +295,9 @@ impl World {
                 let world = Arc::clone(&asking);
                 Box::pin(async move { world.ask_for_blobs(peer.id) })
             }),
-            vitals: Arc::new(|| {
-                let vitals = Vitals { temperature_millicelsius: Some(48_300), ..Vitals::default() };
-                BTreeMap::from([(node_id(1), vitals)])
+            sensor_readings: Arc::new(|| {
+                let readings = SensorReadings { temperature_millicelsius: Some(48_300), ..SensorReadings::default() };
+                BTreeMap::from([(node_id(1), readings)])
             }),
             decisions: Arc::new(Vec::new),
             tokens: Arc::new(|cluster| {

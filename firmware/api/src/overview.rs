@@ -45,7 +45,7 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/cluster", get(cluster))
         .read("/bramble/events", get(events))
         .read("/bramble/state", get(state))
-        .read("/bramble/vitals", get(vitals))
+        .read("/bramble/vitals", get(sensor_readings))
 }
 
 /// `GET /bramble/board`: this node and its local view of the cluster.
@@ -94,7 +94,7 @@ async fn cluster(State(control): State<Arc<Control>>) -> Json<ClusterOverview> {
 /// Summarizes the leader, nodes and running tasks.
 fn overview(control: &Control) -> ClusterOverview {
     let state = control.cluster.state();
-    let vitals = (control.cluster.vitals)();
+    let sensor_readings = (control.cluster.sensor_readings)();
     let leader = control.cluster.leadership.borrow().leader;
     let nodes = state.nodes().values().map(|node| NodeOverview {
         id: node.id.to_string(),
@@ -111,7 +111,7 @@ fn overview(control: &Control) -> ClusterOverview {
         state: word(node.status.state).to_owned(),
         message: node.status.message.clone(),
         tasks_running: state.running_on(node.id),
-        vitals: vitals.get(&node.id).map(readings),
+        sensor_readings: sensor_readings.get(&node.id).map(readings),
     });
     let services = state.services().values().map(|service| {
         let replicas = state.replicas(service);
@@ -160,9 +160,9 @@ fn everything(control: &Control) -> Json<Value> {
 }
 
 /// `GET /bramble/vitals`: sensor readings by node.
-async fn vitals(State(control): State<Arc<Control>>) -> Json<BTreeMap<String, Readings>> {
-    let vitals = (control.cluster.vitals)();
-    Json(vitals.iter().map(|(node, vitals)| (node.to_string(), readings(vitals))).collect())
+async fn sensor_readings(State(control): State<Arc<Control>>) -> Json<BTreeMap<String, Readings>> {
+    let sensor_readings = (control.cluster.sensor_readings)();
+    Json(sensor_readings.iter().map(|(node, sensor_readings)| (node.to_string(), readings(sensor_readings))).collect())
 }
 
 /// `GET /bramble/events`: streams the overview as JSON lines, on each change and every second.

@@ -16,7 +16,7 @@ use std::{
 use bramble_config::{BoardConfig, Config};
 use bramble_containers::{
     Layout,
-    keeper::{self, KeeperEnd, KeeperOptions},
+    supervisor::{self, SupervisorEnd, SupervisorOptions},
 };
 use bramble_host::{
     Places,
@@ -54,18 +54,18 @@ pub(crate) fn run() -> ! {
     log::start();
     let prepared = prepare(&places, &mut report, card.as_deref(), watchdog.as_mut());
     let end = prepared.and_then(|layout| {
-        let mut options = KeeperOptions::new(layout, vec!["/proc/self/exe".into(), DAEMON.into()]);
+        let mut options = SupervisorOptions::new(layout, vec!["/proc/self/exe".into(), DAEMON.into()]);
         options.failures_max = report.is_trial.then_some(FAILURES_ON_TRIAL);
         options.watchdog = watchdog.as_ref().and_then(|it| it.share().ok()).map(Arc::new);
-        Ok(keeper::run(options)?)
+        Ok(supervisor::run(options)?)
     });
     match &end {
-        Ok(KeeperEnd::Refused) => Consoles::print("the daemon failed; see the errors above"),
+        Ok(SupervisorEnd::Refused) => Consoles::print("the daemon failed; see the errors above"),
         Ok(_) => {}
         Err(error) => Consoles::print(&format!("{error:#}")),
     }
-    let is_power_off = matches!(end, Ok(KeeperEnd::PowerOff));
-    if matches!(end, Err(_) | Ok(KeeperEnd::Refused)) {
+    let is_power_off = matches!(end, Ok(SupervisorEnd::PowerOff));
+    if matches!(end, Err(_) | Ok(SupervisorEnd::Refused)) {
         Consoles::print(&format!("rebooting in {} s", LAST_WORDS.as_secs()));
         std::thread::sleep(LAST_WORDS);
     }

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use bramble_config::Config;
 use bramble_containers::{
     Layout,
-    keeper::{self, KeeperEnd, KeeperOptions, exit_code},
+    supervisor::{self, SupervisorEnd, SupervisorOptions, exit_code},
 };
 use bramble_host::{Places, boot::imagers_script, consoles::Consoles};
 use bramble_network::firewall::Firewall;
@@ -80,15 +80,15 @@ impl Daemon {
                 self.cgroup = parent;
             }
         }
-        let options = KeeperOptions::new(self.layout(), self.daemon_command()?);
-        let end = keeper::run(options).context("the supervisor has stopped")?;
+        let options = SupervisorOptions::new(self.layout(), self.daemon_command()?);
+        let end = supervisor::run(options).context("the supervisor has stopped")?;
         bramble_storage::mirror::detach_all(&self.layout());
         bramble_storage::disks::detach_all(&self.layout());
         self.clean_network();
         match end {
-            KeeperEnd::Signal | KeeperEnd::Daemon => Ok(()),
-            KeeperEnd::Reboot | KeeperEnd::PowerOff => Ok(()),
-            KeeperEnd::Refused => bail!("the daemon cannot run on this host; see the errors above"),
+            SupervisorEnd::Signal | SupervisorEnd::Daemon => Ok(()),
+            SupervisorEnd::Reboot | SupervisorEnd::PowerOff => Ok(()),
+            SupervisorEnd::Refused => bail!("the daemon cannot run on this host; see the errors above"),
         }
     }
 

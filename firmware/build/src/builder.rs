@@ -68,7 +68,7 @@ impl Builder {
     /// Removes the leftovers of an earlier daemon's builds.
     pub async fn clean(&self) {
         let runtime = self.engine.runtime();
-        for container in runtime.keeper.list().iter().filter(|it| it.owner == Owner::Build) {
+        for container in runtime.supervisor.list().iter().filter(|it| it.owner == Owner::Build) {
             runtime.remove(container.id).await;
         }
         runtime.remove_unstarted(|owner| owner == Owner::Build).await;

@@ -50,7 +50,7 @@ pub enum RunCommandError {
     Network(#[from] EngineError),
     /// A request to the supervisor failed.
     #[error(transparent)]
-    Keeper(#[from] CallError),
+    Supervisor(#[from] CallError),
     /// The output could not be read.
     #[error("failed to read the command's output")]
     Output(#[source] io::Error),
@@ -95,10 +95,10 @@ async fn follow(
 ) -> Result<i32, RunCommandError> {
     let id = workload.id;
     runtime.create(workload).await?;
-    let mut attachment = runtime.keeper.attach(id).await?;
-    runtime.keeper.start(id).await?;
+    let mut attachment = runtime.supervisor.attach(id).await?;
+    runtime.supervisor.start(id).await?;
     pass_on(&mut attachment, output).await?;
-    match runtime.keeper.wait(id).await {
+    match runtime.supervisor.wait(id).await {
         Some(ContainerState::Exited(exit)) => Ok(exit.code),
         Some(ContainerState::NotStarted { reason, .. }) => Err(RunCommandError::NotStarted(reason)),
         _ => Err(CallError::Gone.into()),

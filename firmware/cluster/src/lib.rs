@@ -105,7 +105,7 @@ pub mod template;
 mod time;
 mod tmpfs;
 mod update_settings;
-mod vitals;
+mod sensor_readings;
 mod volume;
 mod volume_queries;
 mod witness;
@@ -196,7 +196,7 @@ pub use table::{Named, Objects};
 pub use task::{DesiredState, Origin, Restarts, Slot, Task, TaskCause, TaskState, TaskStatus};
 pub use time::{Timestamp, Version};
 pub use update_settings::{UpdateSettings, UpdateWindow};
-pub use vitals::Vitals;
+pub use sensor_readings::SensorReadings;
 pub use volume::{
     DIRECTORY_LABEL, Migration, MigrationPhase, Volume, VolumeCopy, VolumeState, VolumeSurvey,
     VolumeUser,

@@ -4,7 +4,7 @@
 //! blocking.
 
 mod changes;
-mod entrance;
+mod join_method;
 
 use std::{
     fs, io,
@@ -20,7 +20,7 @@ use nix::{
     unistd::Pid,
 };
 
-pub(crate) use self::entrance::Entrance;
+pub(crate) use self::join_method::JoinMethod;
 use crate::mount_table::MountTable;
 
 /// Where the hierarchies are mounted.

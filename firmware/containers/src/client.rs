@@ -43,7 +43,7 @@ use self::{
     wire::{Outgoing, Waiting},
 };
 use crate::{
-    Checkups, ContainerRequest, ContainerStatus, CreateError, ExecId, ExecRequest, KeeperEvent,
+    HealthStatuses, ContainerRequest, ContainerStatus, CreateError, ExecId, ExecRequest, SupervisorEvent,
     Layout, LogError, LogQuery, LogReader, Owner, Refusal, Share, VolumeError, bundle,
     cgroups::Hierarchies,
     protocol::{Answer, Request, VERSION},
@@ -64,7 +64,7 @@ pub type Containers = Arc<BTreeMap<ContainerId, ContainerStatus>>;
 ///
 /// It does not reconnect, because the daemon is killed when the supervisor exits.
 #[derive(Debug, Clone)]
-pub struct Keeper {
+pub struct Supervisor {
     shared: Arc<Shared>,
 }
 
@@ -75,9 +75,9 @@ struct Shared {
     number: AtomicU64,
     waiting: Arc<Mutex<Waiting>>,
     containers: watch::Receiver<Containers>,
-    events: broadcast::Sender<KeeperEvent>,
+    events: broadcast::Sender<SupervisorEvent>,
     tasks: Vec<AbortHandle>,
-    checkups: watch::Sender<Checkups>,
+    health_statuses: watch::Sender<HealthStatuses>,
     holds: Holds,
 }
 
@@ -136,7 +136,7 @@ pub enum CallError {
     Volume(#[from] VolumeError),
 }
 
-impl Keeper {
+impl Supervisor {
     /// Connects to the supervisor at `socket` and receives the status of all containers.
     pub async fn connect(socket: &Path) -> Result<Self, ConnectError> {
         let path = || socket.to_owned();
@@ -162,7 +162,7 @@ impl Keeper {
             waiting,
             containers,
             events,
-            checkups: watch::Sender::default(),
+            health_statuses: watch::Sender::default(),
             tasks,
             holds: Holds::default(),
         };
@@ -196,7 +196,7 @@ impl Keeper {
             waiting,
             containers,
             events,
-            checkups: watch::Sender::default(),
+            health_statuses: watch::Sender::default(),
             tasks: vec![],
             holds: Holds::default(),
         };
@@ -226,17 +226,17 @@ impl Keeper {
     }
 
     /// Watches the health of running containers, as determined by [`attend`](crate::attend).
-    pub fn checkups(&self) -> watch::Receiver<Checkups> {
-        self.shared.checkups.subscribe()
+    pub fn health_statuses(&self) -> watch::Receiver<HealthStatuses> {
+        self.shared.health_statuses.subscribe()
     }
 
-    pub(crate) fn tell_checkups(&self) -> &watch::Sender<Checkups> {
-        &self.shared.checkups
+    pub(crate) fn health_status_sender(&self) -> &watch::Sender<HealthStatuses> {
+        &self.shared.health_statuses
     }
 
     /// Subscribes to events. A subscriber that lags misses events and must consult
-    /// [`Keeper::containers`], which is always current.
-    pub fn events(&self) -> broadcast::Receiver<KeeperEvent> {
+    /// [`Supervisor::containers`], which is always current.
+    pub fn events(&self) -> broadcast::Receiver<SupervisorEvent> {
         self.shared.events.subscribe()
     }
 

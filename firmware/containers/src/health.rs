@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 
 use self::course::Course;
 use crate::{
-    CallError, Checkup, ContainerState, Health, Keeper, Layout, keeper::clock::now,
+    CallError, HealthStatus, ContainerState, Health, Supervisor, Layout, supervisor::clock::now,
     runtime_spec::RuntimeSpec, spec,
 };
 
@@ -24,9 +24,9 @@ const PROBES: usize = 5;
 const PAUSED: Duration = Duration::from_secs(1);
 
 /// Runs the health checks of all running containers and publishes the results to
-/// [`Keeper::checkups`]. Returns when the supervisor is gone. Run it once per daemon.
-pub async fn attend(keeper: Keeper) -> Result<Infallible, CallError> {
-    let mut containers = keeper.containers();
+/// [`Supervisor::health_statuses`]. Returns when the supervisor is gone. Run it once per daemon.
+pub async fn attend(supervisor: Supervisor) -> Result<Infallible, CallError> {
+    let mut containers = supervisor.containers();
     // One task per checked container, which ends after the container exits.
     let mut patients = JoinSet::new();
     loop {
@@ -38,23 +38,23 @@ pub async fn attend(keeper: Keeper) -> Result<Infallible, CallError> {
                 _ => None,
             })
             .collect();
-        let looked_at = Arc::clone(&keeper.checkups().borrow());
+        let looked_at = Arc::clone(&supervisor.health_statuses().borrow());
         let is_new = |id: &ContainerId| !looked_at.contains_key(id);
         let new: Vec<_> = running.iter().filter(|(id, _)| is_new(id)).map(|it| *it.0).collect();
         let is_over = looked_at.keys().any(|id| !running.contains_key(id));
         if is_over || !new.is_empty() {
-            let tests = tests_of(&keeper, new).await;
-            keeper.tell_checkups().send_modify(|checkups| {
-                let all = Arc::make_mut(checkups);
+            let tests = tests_of(&supervisor, new).await;
+            supervisor.health_status_sender().send_modify(|health_statuses| {
+                let all = Arc::make_mut(health_statuses);
                 all.retain(|id, _| running.contains_key(id));
                 all.extend(tests.iter().map(|(id, test)| {
                     let health = if test.is_some() { Health::Starting } else { Health::Untested };
-                    (*id, Arc::new(Checkup { health, ..Checkup::default() }))
+                    (*id, Arc::new(HealthStatus { health, ..HealthStatus::default() }))
                 }));
             });
             for (id, test) in tests {
                 if let (Some(test), Some(since)) = (test, running.get(&id)) {
-                    patients.spawn(test_on(keeper.clone(), id, *since, test));
+                    patients.spawn(test_on(supervisor.clone(), id, *since, test));
                 }
             }
         }
@@ -65,10 +65,10 @@ pub async fn attend(keeper: Keeper) -> Result<Infallible, CallError> {
 
 /// Each container's health check, if it has one.
 async fn tests_of(
-    keeper: &Keeper,
+    supervisor: &Supervisor,
     containers: Vec<ContainerId>,
 ) -> Vec<(ContainerId, Option<Healthcheck>)> {
-    let layout = keeper.layout().clone();
+    let layout = supervisor.layout().clone();
     let read = move || containers.into_iter().map(|id| (id, test_of(&layout, id))).collect();
     spawn_blocking(read).await.unwrap_or_default()
 }
@@ -79,7 +79,7 @@ fn test_of(layout: &Layout, id: ContainerId) -> Option<Healthcheck> {
 }
 
 /// Checks a container until it exits.
-async fn test_on(keeper: Keeper, id: ContainerId, since: Timestamp, test: Healthcheck) {
+async fn test_on(supervisor: Supervisor, id: ContainerId, since: Timestamp, test: Healthcheck) {
     let Some(command) = probe::command(&test) else { return };
     let age = now().since(since);
     let started = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
@@ -88,29 +88,29 @@ async fn test_on(keeper: Keeper, id: ContainerId, since: Timestamp, test: Health
     loop {
         sleep_until(started + next).await;
         // A paused container cannot respond.
-        if keeper.is_paused(id) {
+        if supervisor.is_paused(id) {
             next = started.elapsed() + PAUSED;
             continue;
         }
-        let probe = probe::run(&keeper, id, command.clone(), course.timeout()).await;
-        if probe.exit_code != 0 && keeper.is_paused(id) {
+        let probe = probe::run(&supervisor, id, command.clone(), course.timeout()).await;
+        if probe.exit_code != 0 && supervisor.is_paused(id) {
             next = started.elapsed() + PAUSED;
             continue;
         }
         let age = started.elapsed();
         course.judge(age, probe.exit_code == 0);
         next = course.next(age);
-        let is_there = keeper.tell_checkups().send_if_modified(|checkups| {
-            if !checkups.contains_key(&id) {
+        let is_there = supervisor.health_status_sender().send_if_modified(|health_statuses| {
+            if !health_statuses.contains_key(&id) {
                 return false;
             }
-            let Some(checkup) = Arc::make_mut(checkups).get_mut(&id) else { return false };
-            let checkup = Arc::make_mut(checkup);
-            (checkup.health, checkup.failures) = (course.health(), course.failures());
-            if checkup.probes.len() == PROBES {
-                checkup.probes.pop_front();
+            let Some(health) = Arc::make_mut(health_statuses).get_mut(&id) else { return false };
+            let health = Arc::make_mut(health);
+            (health.health, health.failures) = (course.health(), course.failures());
+            if health.probes.len() == PROBES {
+                health.probes.pop_front();
             }
-            checkup.probes.push_back(probe);
+            health.probes.push_back(probe);
             true
         });
         if !is_there {

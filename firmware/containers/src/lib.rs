@@ -5,22 +5,22 @@
 //! given a root file system that is already mounted.
 //!
 //! # Terms
-//! - **supervisor** (`keeper` in identifiers): the process that owns the containers
-//!   ([`keeper::run`]). It is single-threaded and event-driven, and outlives the daemon, which it
+//! - **supervisor** (`supervisor` in identifiers): the process that owns the containers
+//!   ([`supervisor::run`]). It is single-threaded and event-driven, and outlives the daemon, which it
 //!   starts and restarts.
-//! - **daemon**: the rest of Bramble on this node. It calls the supervisor through [`Keeper`].
+//! - **daemon**: the rest of Bramble on this node. It calls the supervisor through [`Supervisor`].
 //! - **helper**: a short-lived run of this binary, `bramble oci …` ([`oci::main`]), that starts a
 //!   process in a container. libcontainer and the exec code clone in ways that are safe only in a
 //!   single-threaded process. The new process becomes a child of the supervisor.
 //! - **owner**: whether a container belongs to a task, which the agent runs for the cluster, or is
 //!   standalone ([`Owner`]). Each owner removes only its own containers.
 //! - **container**: one run of a program and its descendants. It is *created* by the daemon
-//!   ([`Keeper::create`], which only writes files), *started* by the supervisor, and stays
+//!   ([`Supervisor::create`], which only writes files), *started* by the supervisor, and stays
 //!   *exited*, with its log, until it is removed. It is never started twice.
 //! - **bundle**: a container's directory in the run directory: specification, files, log, status.
 //! - **exec**: an additional process in a running container.
 //! - **attachment**: a live connection to a container's standard streams.
-//! - **checkup**: a container's health check status ([`Checkup`]).
+//! - **checkup**: a container's health check status ([`HealthStatus`]).
 //! - **ring**: a container's log, which holds its most recent output.
 //!
 //! # The run directory
@@ -49,13 +49,13 @@
 mod board_paths;
 mod bundle;
 mod cgroups;
-mod checkup;
+mod health_status;
 mod client;
 mod disk_paths;
 mod file_system;
 mod health;
 mod in_root;
-pub mod keeper;
+pub mod supervisor;
 mod layout;
 pub mod logs;
 mod medium;
@@ -82,17 +82,17 @@ mod volumes;
 pub use board_paths::{create_host_path, host_path};
 pub use bundle::CreateError;
 pub use cgroups::{enter_delegated_cgroup, has_memory_controller};
-pub use checkup::{Checkup, Checkups, Health, Probe};
+pub use health_status::{HealthStatus, HealthStatuses, Health, Probe};
 pub use client::port_probe::tcp_listeners;
 pub use client::{
     ArrivingVolume, Attached, Attachment, CallError, ConnectError, Containers, ExecIo, HeldVolume,
-    HoldError, Input, Keeper, RunningExec, Terminal, TerminalStream, VisitedVolume,
+    HoldError, Input, Supervisor, RunningExec, Terminal, TerminalStream, VisitedVolume,
     delivery::Delivery,
 };
 pub use disk_paths::DiskPath;
 pub use file_system::FileSystem;
 pub use health::attend;
-pub use keeper::clock::now;
+pub use supervisor::clock::now;
 pub use layout::{DATA_DISK_PREFIX, Layout};
 pub use logs::{LogEntry, LogError, LogQuery, LogReader, LogStream};
 pub use medium::{medium_of_path, medium_of_volume};
@@ -107,7 +107,7 @@ pub use root::ContainerRoot;
 pub use runtime_spec::Bind;
 pub use spec::{LEAST_MEMORY, SpecError, check_request, file_owner, identity, signal_number};
 pub use start_failure::StartFailure;
-pub use status::{ContainerExit, ContainerState, ContainerStatus, ExecId, KeeperEvent};
+pub use status::{ContainerExit, ContainerState, ContainerStatus, ExecId, SupervisorEvent};
 pub use terminal_size::TerminalSize;
 pub use unwritable::Unwritable;
 pub use usage::{Counters, Traffic, Usage};

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use bramble_cluster::{ContainerId, TaskId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::{ContainerState, ExecId, KeeperEvent, Owner};
+use crate::{ContainerState, ExecId, SupervisorEvent, Owner};
 
 /// The protocol version sent in [`Request::Hello`].
 pub(crate) const VERSION: u16 = 1;
@@ -72,7 +72,7 @@ pub(crate) enum Message {
     /// The response to the request with this number.
     Answer { number: u64, result: Result<Answer, Refusal> },
     /// Broadcast to all connected daemons.
-    Event(KeeperEvent),
+    Event(SupervisorEvent),
 }
 
 /// A successful response.
@@ -197,7 +197,7 @@ mod tests {
         let state = ContainerState::Running { pid: 7, since: Timestamp::from_millis(9) };
         let file = StatusFile::V1 { state, started_at: Timestamp::from_millis(9) };
         assert_eq!(postcard::to_stdvec(&file).unwrap(), [0, 1, 7, 9, 9]);
-        let event = Message::Event(KeeperEvent::Removed { id });
+        let event = Message::Event(SupervisorEvent::Removed { id });
         assert_eq!(postcard::to_stdvec(&event).unwrap(), [1, 1, 5]);
     }
 

@@ -86,7 +86,7 @@ impl fmt::Debug for ExecId {
 
 /// An event from the supervisor.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum KeeperEvent {
+pub enum SupervisorEvent {
     /// A container's current status. Sent for every container when a daemon connects, and on each
     /// change.
     Container(ContainerStatus),

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 use bramble_api_types::swarm::JoinTokens;
 use bramble_cluster::{
     Applied, Cluster as ClusterObject, ClusterState, Command, NodeId, OsRollout, Outcome,
-    Timestamp, Vitals,
+    Timestamp, SensorReadings,
 };
 use bramble_manager::{Dial, Leadership, Manager, consensus::ProposeError};
 use bramble_planner::why::Decision;
@@ -15,7 +15,7 @@ use tokio::sync::{Mutex, watch};
 use crate::{ControlError, events::feed::Feed, pool::Pool, service_cache::ServiceCache};
 
 /// Returns the sensor readings by node. Only the leader has them.
-pub type ReadVitals = Arc<dyn Fn() -> BTreeMap<NodeId, Vitals> + Send + Sync>;
+pub type ReadSensors = Arc<dyn Fn() -> BTreeMap<NodeId, SensorReadings> + Send + Sync>;
 
 /// Formats the current join tokens.
 pub type WriteTokens = Arc<dyn Fn(&ClusterObject) -> JoinTokens + Send + Sync>;
@@ -45,7 +45,7 @@ pub struct Cluster {
     /// Connects to another node's blob store.
     pub blobs: Dial,
     /// The sensor readings.
-    pub vitals: ReadVitals,
+    pub sensor_readings: ReadSensors,
     /// This node's decisions as leader, oldest first.
     pub decisions: Arc<dyn Fn() -> Vec<Decision> + Send + Sync>,
     /// Formats the join tokens.
@@ -81,7 +81,7 @@ impl Cluster {
     pub fn new(
         manager: &Manager,
         [dial, blobs]: [Dial; 2],
-        vitals: ReadVitals,
+        sensor_readings: ReadSensors,
         tokens: WriteTokens,
     ) -> Self {
         let (leading, clock, proposing) = (manager.clone(), manager.clone(), manager.clone());
@@ -98,7 +98,7 @@ impl Cluster {
             }),
             dial,
             blobs,
-            vitals,
+            sensor_readings,
             decisions: Arc::new(move || deciding.decisions()),
             tokens,
             pool: Pool::default(),

@@ -55,7 +55,7 @@ pub async fn list(control: &Control) -> DiskList {
 /// This node's devices and mounts.
 pub async fn local(control: &Control) -> Result<NodeDisks, ControlError> {
     let (mut found, disks) =
-        (control.disks.list().await?, control.engine.keeper().layout().known_disks());
+        (control.disks.list().await?, control.engine.supervisor().layout().known_disks());
     for (mount, disk) in
         found.mounts.iter_mut().filter_map(|it| disks.get(&it.name).map(|disk| (it, disk)))
     {

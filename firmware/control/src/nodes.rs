@@ -9,7 +9,7 @@ use bramble_api_types::{
     words::word,
 };
 use bramble_cluster::{
-    Availability, ClusterState, Command, Feature, NodeId, NodeState, Role, Version, Vitals,
+    Availability, ClusterState, Command, Feature, NodeId, NodeState, Role, Version, SensorReadings,
 };
 use bramble_manager::Leadership;
 use bramble_planner::node_changes::{release_obstacle, rename_obstacle};
@@ -107,17 +107,17 @@ pub async fn rename(control: &Control, node: &str, name: &str) -> Result<(), Con
 }
 
 /// Sensor readings in the units that clients show.
-pub fn readings(vitals: &Vitals) -> Readings {
+pub fn readings(readings: &SensorReadings) -> Readings {
     Readings {
-        cpu_percent: f64::from(vitals.cpu_permille) / 10.0,
-        memory_used_bytes: vitals.memory_used_bytes,
-        memory_total_bytes: vitals.memory_total_bytes,
-        temperature_celsius: vitals
+        cpu_percent: f64::from(readings.cpu_permille) / 10.0,
+        memory_used_bytes: readings.memory_used_bytes,
+        memory_total_bytes: readings.memory_total_bytes,
+        temperature_celsius: readings
             .temperature_millicelsius
             .map(|degrees| f64::from(degrees) / 1_000.0),
-        disk_used_bytes: vitals.disk_used_bytes,
-        disk_total_bytes: vitals.disk_total_bytes,
-        uptime_seconds: vitals.uptime.as_secs(),
+        disk_used_bytes: readings.disk_used_bytes,
+        disk_total_bytes: readings.disk_total_bytes,
+        uptime_seconds: readings.uptime.as_secs(),
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::{ServiceId, Vitals, whole};
+use bramble_cluster::{ServiceId, SensorReadings, whole};
 use serde::{Deserialize, Serialize};
 
 /// The time between two ticks.
@@ -65,7 +65,7 @@ pub struct UsageHistory(Mutex<Rings>);
 #[derive(Debug, Default)]
 struct Rings {
     tick: u32,
-    node: Ring<Vitals>,
+    node: Ring<SensorReadings>,
     services: BTreeMap<ServiceId, Ring<ServiceSample>>,
 }
 
@@ -74,7 +74,7 @@ type Ring<T> = VecDeque<(u32, T)>;
 /// The name of a series, and its value in a sample.
 type Column<T> = (&'static str, fn(&T) -> Option<f64>);
 
-const NODE_COLUMNS: [Column<Vitals>; 4] = [
+const NODE_COLUMNS: [Column<SensorReadings>; 4] = [
     ("cpu_percent", |it| Some(f64::from(it.cpu_permille) / 10.0)),
     ("memory_used_bytes", |it| Some(whole(it.memory_used_bytes))),
     ("disk_used_bytes", |it| Some(whole(it.disk_used_bytes))),
@@ -87,13 +87,13 @@ const SERVICE_COLUMNS: [Column<ServiceSample>; 2] = [
 
 impl UsageHistory {
     /// Records the samples of a tick. Ticks start at 1; one that is not newer than the last is ignored.
-    pub fn record(&self, tick: u32, vitals: Vitals, services: BTreeMap<ServiceId, ServiceSample>) {
+    pub fn record(&self, tick: u32, readings: SensorReadings, services: BTreeMap<ServiceId, ServiceSample>) {
         let mut rings = self.lock();
         if tick <= rings.tick {
             return;
         }
         rings.tick = tick;
-        rings.node.push_back((tick, vitals));
+        rings.node.push_back((tick, readings));
         expire(&mut rings.node, tick);
         for (service, sample) in services {
             rings.services.entry(service).or_default().push_back((tick, sample));

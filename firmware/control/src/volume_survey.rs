@@ -150,22 +150,22 @@ pub(crate) async fn survey_node(
 
 /// Surveys this node.
 pub async fn report(control: &Control, query: Query) -> Report {
-    let (keeper, mut volumes) = (control.engine.keeper(), Vec::new());
+    let (supervisor, mut volumes) = (control.engine.supervisor(), Vec::new());
     if let Some(task) = query.task.as_ref().and_then(|id| id.parse::<TaskId>().ok()) {
         return Report {
-            unwritable: Unwritable::of(keeper.layout(), task.into()),
+            unwritable: Unwritable::of(supervisor.layout(), task.into()),
             ..Report::default()
         };
     }
     let (mut measured, mut would_skip) = (BTreeMap::new(), BTreeMap::new());
     for volume in control.engine.volumes().list().await {
         if let Some(sent) = query.deliveries.get(&volume.name)
-            && let Ok(files) = keeper.preview_delivery(&volume.name, sent.clone()).await
+            && let Ok(files) = supervisor.preview_delivery(&volume.name, sent.clone()).await
             && !files.is_empty()
         {
             would_skip.insert(volume.name.clone(), summary(&files));
         }
-        let (skipped, leftovers) = keeper.undelivered_files(&volume.name).await;
+        let (skipped, leftovers) = supervisor.undelivered_files(&volume.name).await;
         let (skipped, leftovers) = (summary(&skipped), summary(&leftovers));
         let is_supplied = is_supplied(control, &volume).await;
         let (name, labels, options, path) =
@@ -187,7 +187,7 @@ pub async fn report(control: &Control, query: Query) -> Report {
             is_supplied,
         });
     }
-    let layout = keeper.layout().clone();
+    let layout = supervisor.layout().clone();
     let free = control.images.free_bytes().unwrap_or_default();
     bramble_threads::blocking(move || {
         let binds = query.measured.iter().filter(|name| name.starts_with('/'));

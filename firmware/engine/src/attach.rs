@@ -1,7 +1,7 @@
 //! Attaching to a container's standard streams.
 
 use bramble_cluster::ContainerId;
-use bramble_containers::{Attachment, Keeper};
+use bramble_containers::{Attachment, Supervisor};
 
 use crate::{engine::Engine, error::EngineError, event::Event, id::Id};
 
@@ -12,7 +12,7 @@ pub struct Conversation {
     pub attachment: Attachment,
     /// Whether the container has a TTY, which merges stdout and stderr.
     pub has_terminal: bool,
-    keeper: Keeper,
+    supervisor: Supervisor,
     run: ContainerId,
     is_input_once: bool,
 }
@@ -23,7 +23,7 @@ impl Conversation {
     pub async fn end_input(&self) {
         if self.is_input_once && !self.has_terminal {
             // The container may already have exited.
-            drop(self.keeper.close_input(self.run).await);
+            drop(self.supervisor.close_input(self.run).await);
         }
     }
 }
@@ -35,10 +35,10 @@ impl Engine {
     /// If it does not exist, or there are too many attachments.
     pub async fn attach(&self, id: Id) -> Result<Conversation, EngineError> {
         let container = self.get(id)?;
-        let (keeper, run) = (self.keeper().clone(), container.state.run);
-        let attachment = keeper.attach(run).await?;
+        let (supervisor, run) = (self.supervisor().clone(), container.state.run);
+        let attachment = supervisor.attach(run).await?;
         self.tell(Event::of(&container, "attach"));
         let (has_terminal, is_input_once) = (container.config.tty, container.config.stdin_once);
-        Ok(Conversation { attachment, has_terminal, keeper, run, is_input_once })
+        Ok(Conversation { attachment, has_terminal, supervisor, run, is_input_once })
     }
 }

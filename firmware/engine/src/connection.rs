@@ -8,7 +8,7 @@ use crate::{
     engine::Engine,
     error::EngineError,
     id::Id,
-    networks::{Joining, Wishes},
+    networks::{Joining, NetworkRequest},
 };
 
 /// The network request of a running or starting container.
@@ -20,8 +20,8 @@ pub(crate) fn joining(container: &Container) -> Result<Joining, EngineError> {
     }
     let run: ContainerId = container.state.run;
     let resolvers = host.dns.iter().filter_map(|server| server.parse().ok()).collect();
-    let (container, wishes) = (id.to_string(), Wishes::read(config, host, endpoints)?);
-    Ok(Joining { run, container, names, wishes, resolvers })
+    let (container, request) = (id.to_string(), NetworkRequest::read(config, host, endpoints)?);
+    Ok(Joining { run, container, names, request, resolvers })
 }
 
 impl Engine {

@@ -8,7 +8,7 @@ use std::{
 
 use bramble_cluster::{ContainerId, Digest};
 use bramble_containers::{
-    ContainerStatus, Keeper, LogError, LogQuery, LogReader, VolumeStore, now,
+    ContainerStatus, Supervisor, LogError, LogQuery, LogReader, VolumeStore, now,
 };
 use bramble_images::{ImageStore, StoredImage};
 use bramble_workload::{Config, HostConfig, Runtime};
@@ -21,7 +21,7 @@ use crate::{
     event::Event,
     id::Id,
     mounts, names,
-    networks::{self, Networks, Wishes},
+    networks::{self, Networks, NetworkRequest},
     store::Store,
 };
 
@@ -38,7 +38,7 @@ const RECORDS: &str = "containers";
 #[derive(Debug, Clone)]
 pub struct Options {
     /// Runs containers.
-    pub keeper: Keeper,
+    pub supervisor: Supervisor,
     /// Provides root file systems.
     pub images: ImageStore,
     /// Provides container networking.
@@ -103,14 +103,14 @@ impl Engine {
     /// # Errors
     /// If the data directory is inaccessible.
     pub fn open(options: Options) -> Result<Self, EngineError> {
-        let Options { keeper, images, networks } = options;
-        let layout = keeper.layout();
+        let Options { supervisor, images, networks } = options;
+        let layout = supervisor.layout();
         VolumeStore::new(layout.clone()).clean();
         let (store, containers) = Store::open(layout.data_dir().join(RECORDS))?;
         let members = containers.into_iter().map(|it| (it.id, Member::new(it))).collect();
         let (events, _) = broadcast::channel(EVENTS);
         let (members, wake, recent) = (RwLock::new(members), Notify::new(), Default::default());
-        let runtime = Runtime { keeper, images };
+        let runtime = Runtime { supervisor, images };
         let inner = Inner { runtime, networks, store, members, events, recent, wake };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -158,8 +158,8 @@ impl Engine {
     }
 
     /// The supervisor, for running exec processes.
-    pub fn keeper(&self) -> &Keeper {
-        &self.inner.runtime.keeper
+    pub fn supervisor(&self) -> &Supervisor {
+        &self.inner.runtime.supervisor
     }
 
     /// The supervisor and the image store.
@@ -172,14 +172,14 @@ impl Engine {
     /// # Errors
     /// If the log cannot be read.
     pub fn logs(&self, id: Id, query: LogQuery) -> Result<LogReader, LogError> {
-        let log = self.keeper().layout().lasting_log(&id.to_string());
+        let log = self.supervisor().layout().lasting_log(&id.to_string());
         // The directory is missing before the first run and after a reboot.
         let folder = log.parent().unwrap_or(&log);
         let made = std::fs::create_dir_all(folder);
         made.map_err(|source| LogError::Read { path: folder.to_owned(), source })?;
         let runs = self.get(id).is_ok_and(|it| !matches!(it.state.phase, Phase::Exited));
         LogReader::with_saved(
-            self.keeper().layout(),
+            self.supervisor().layout(),
             &log,
             LogQuery { follow: query.follow && runs, ..query },
         )
@@ -235,9 +235,9 @@ impl Engine {
             };
         }
         let others = |name: &str| Ok(self.find(name)?.mounts.clone());
-        let mounts = mounts::read(self.keeper().layout(), &config, &host, others)?;
+        let mounts = mounts::read(self.supervisor().layout(), &config, &host, others)?;
         let endpoints = networks::places(&host, endpoints);
-        Wishes::read(&config, &host, &endpoints)?;
+        NetworkRequest::read(&config, &host, &endpoints)?;
         let container = new(id, &image, config, host, endpoints, mounts);
         let container = self.enter(container, name)?;
         let made = async {
@@ -348,7 +348,7 @@ impl Engine {
 
     /// The supervisor's status of a run.
     pub(crate) fn status(&self, run: ContainerId) -> Option<ContainerStatus> {
-        self.keeper().containers().borrow().get(&run).cloned()
+        self.supervisor().containers().borrow().get(&run).cloned()
     }
 
     fn forget(&self, id: Id) {

@@ -9,7 +9,7 @@ use bramble_workload::{InvalidConfig, PrepareError};
 
 use crate::{
     id::Id,
-    networks::{InvalidWish, JoinError},
+    networks::{InvalidNetworkRequest, JoinError},
 };
 
 /// A container operation failed.
@@ -75,7 +75,7 @@ pub enum EngineError {
     Files(#[source] CreateError),
     /// A request to the supervisor failed.
     #[error("supervisor request failed")]
-    Keeper(#[from] CallError),
+    Supervisor(#[from] CallError),
     /// A volume could not be removed.
     #[error("failed to remove a volume of the container")]
     Volume(#[from] bramble_containers::VolumeError),
@@ -106,9 +106,9 @@ impl EngineError {
     }
 }
 
-impl From<InvalidWish> for EngineError {
-    fn from(wish: InvalidWish) -> Self {
-        Self::Invalid(wish.to_string())
+impl From<InvalidNetworkRequest> for EngineError {
+    fn from(request: InvalidNetworkRequest) -> Self {
+        Self::Invalid(request.to_string())
     }
 }
 

@@ -21,7 +21,7 @@ impl Engine {
     pub async fn root(&self, id: Id) -> Result<ContainerRoot, EngineError> {
         let container = self.get(id)?;
         if container.is_running()
-            && let Ok(root) = self.keeper().root(container.state.run).await
+            && let Ok(root) = self.supervisor().root(container.state.run).await
         {
             return Ok(root);
         }
@@ -40,7 +40,7 @@ impl Engine {
                 MountType::Tmpfs => continue,
                 MountType::Bind => {
                     let source = PathBuf::from(&mount.source);
-                    host_path(self.keeper().layout(), &source).unwrap_or(source)
+                    host_path(self.supervisor().layout(), &source).unwrap_or(source)
                 }
                 MountType::Volume => match self.volumes().find(&mount.source).await {
                     Some(volume) => volume.path,

@@ -8,7 +8,7 @@ use bramble_workload::{Config, HostConfig};
 
 use crate::{
     Engine, EngineError,
-    networks::{self, Joining, Wishes},
+    networks::{self, Joining, NetworkRequest},
 };
 
 impl Engine {
@@ -28,9 +28,9 @@ impl Engine {
         }
         let host = HostConfig { network_mode: name.to_owned(), ..HostConfig::default() };
         let places = networks::places(&host, BTreeMap::new());
-        let wishes = Wishes::read(&Config::default(), &host, &places)?;
+        let request = NetworkRequest::read(&Config::default(), &host, &places)?;
         let (container, names, resolvers) = (String::new(), Vec::new(), Vec::new());
-        let joining = Joining { run, container, names, wishes, resolvers };
+        let joining = Joining { run, container, names, request, resolvers };
         Ok(self.networks().join(joining).await?)
     }
 }

@@ -10,7 +10,7 @@ mod guests;
 mod listeners;
 mod ports;
 mod store;
-mod wishes;
+mod request;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,7 +36,7 @@ pub use self::{
 use self::{arrangement::Board, guests::Guests, store::Store};
 pub(crate) use self::{
     arrangement::Joining,
-    wishes::{InvalidWish, Wishes, places},
+    request::{InvalidNetworkRequest, NetworkRequest, places},
 };
 
 /// The subdirectory of the run directory for network namespaces.

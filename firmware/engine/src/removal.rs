@@ -63,8 +63,8 @@ impl Engine {
     pub(crate) async fn take_away(&self, id: Id, with_volumes: bool) -> Result<(), EngineError> {
         let container = self.get(id)?;
         let name = id.to_string();
-        self.runtime().remove_log(self.keeper().layout().lasting_log(&name)).await;
-        let log = self.keeper().layout().lasting_logs().join(&name);
+        self.runtime().remove_log(self.supervisor().layout().lasting_log(&name)).await;
+        let log = self.supervisor().layout().lasting_logs().join(&name);
         let (unmounted, removed) =
             tokio::join!(self.inner.runtime.images.unmount(&name), remove_folder(log));
         unmounted?;

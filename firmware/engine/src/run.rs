@@ -117,7 +117,7 @@ impl Engine {
 
     async fn prepare_and_start(&self, container: &Container) -> Result<u32, EngineError> {
         let (id, run) = (container.id, container.state.run);
-        make_folders(self.keeper().layout().clone(), container).await?;
+        make_folders(self.supervisor().layout().clone(), container).await?;
         let (rootfs, network) = tokio::join!(self.rootfs(id), self.network(container));
         let (network, rootfs) = (network?, rootfs?);
         let Container { config, host, .. } = container;
@@ -127,7 +127,7 @@ impl Engine {
         let workload = Workload {
             gateway: self.networks().board(run),
             peers: self.peers(host)?,
-            log: Some(self.keeper().layout().lasting_log(&id.to_string())),
+            log: Some(self.supervisor().layout().lasting_log(&id.to_string())),
             log_source: LogSource {
                 id: id.to_string(),
                 name: container.name.clone(),
@@ -137,7 +137,7 @@ impl Engine {
             ..Workload::new(run, Owner::Board, spec, rootfs, network)
         };
         self.runtime().create(workload).await?;
-        self.keeper().start(run).await.map_err(|error| match error {
+        self.supervisor().start(run).await.map_err(|error| match error {
             CallError::Refused(Refusal::NotStarted { reason }) => {
                 let (failure, reason) = StartFailure::decode(&reason);
                 EngineError::NotStarted { failure, reason: reason.to_owned() }
@@ -219,14 +219,14 @@ impl Engine {
             None => container.config.stop_grace_period().unwrap_or(GRACE),
         };
         match signal {
-            Some(signal) => gone_is_fine(self.keeper().signal(run, signal).await)?,
+            Some(signal) => gone_is_fine(self.supervisor().signal(run, signal).await)?,
             // The supervisor completes the stop even if this daemon exits.
-            None => gone_is_fine(self.keeper().stop(run, Some(grace)).await)?,
+            None => gone_is_fine(self.supervisor().stop(run, Some(grace)).await)?,
         }
         self.thaw(&container).await?;
         let mut ended = Box::pin(ended);
         if timeout(grace, &mut ended).await.is_err() {
-            gone_is_fine(self.keeper().signal(run, KILL).await)?;
+            gone_is_fine(self.supervisor().signal(run, KILL).await)?;
             if timeout(KILLING, &mut ended).await.is_err() {
                 let reason = format!("container {id} was killed but has not exited");
                 return Err(EngineError::Conflict(reason));
@@ -255,7 +255,7 @@ impl Engine {
         }
         // Emit this first: on a busy node, the `die` event can precede the supervisor's response.
         self.tell(Event::of(&container, "kill").with("signal", signal));
-        gone_is_fine(self.keeper().signal(container.state.run, signal).await)?;
+        gone_is_fine(self.supervisor().signal(container.state.run, signal).await)?;
         if ends {
             self.thaw(&container).await?;
         }
@@ -303,7 +303,7 @@ impl Engine {
         if !reason.is_empty() {
             return Err(EngineError::Conflict(reason));
         }
-        self.keeper().pause(container.state.run, is_paused).await?;
+        self.supervisor().pause(container.state.run, is_paused).await?;
         self.change(id, |container| container.state.is_paused = is_paused).await?;
         self.tell(Event::of(&container, if is_paused { "pause" } else { "unpause" }));
         Ok(())
@@ -332,7 +332,7 @@ impl Engine {
         // Validate the merged settings, or the next start could fail.
         let (limits, share) = (asked.limits(), host.share()?);
         if container.is_running() {
-            self.keeper().limit(container.state.run, limits, share).await?;
+            self.supervisor().limit(container.state.run, limits, share).await?;
         }
         let container = self.change(id, |container| {
             container.host = host;
@@ -371,7 +371,7 @@ impl Engine {
     /// Unpauses a container, because frozen processes cannot handle the stop signal.
     async fn thaw(&self, container: &Container) -> Result<(), EngineError> {
         if container.state.is_paused {
-            self.keeper().pause(container.state.run, false).await?;
+            self.supervisor().pause(container.state.run, false).await?;
             self.change(container.id, |container| container.state.is_paused = false).await?;
         }
         Ok(())

@@ -31,7 +31,7 @@ impl Engine {
     /// Keeps the records current and applies restart policies until the future is dropped.
     /// Containers keep running after that.
     pub async fn supervise(self) -> Infallible {
-        let mut runs = self.keeper().containers();
+        let mut runs = self.supervisor().containers();
         self.take_over().await;
         // The task is aborted when this future is dropped.
         let mut health = JoinSet::new();
@@ -67,11 +67,11 @@ impl Engine {
 
     /// Emits an event when a container becomes healthy or unhealthy.
     async fn tell_health(self) -> Infallible {
-        let mut checkups = self.keeper().checkups();
+        let mut health_statuses = self.supervisor().health_statuses();
         let mut before: BTreeMap<ContainerId, Health> = BTreeMap::new();
         loop {
             let found: BTreeMap<ContainerId, Health> =
-                checkups.borrow_and_update().iter().map(|(id, it)| (*id, it.health)).collect();
+                health_statuses.borrow_and_update().iter().map(|(id, it)| (*id, it.health)).collect();
             for container in self.list() {
                 let run = container.state.run;
                 let word = match found.get(&run) {
@@ -84,7 +84,7 @@ impl Engine {
                 }
             }
             before = found;
-            if checkups.changed().await.is_err() {
+            if health_statuses.changed().await.is_err() {
                 // The supervisor is gone, so the daemon is about to exit.
                 std::future::pending::<()>().await;
             }
@@ -93,7 +93,7 @@ impl Engine {
 
     /// Resumes after a daemon restart, or applies the restart policies after a reboot.
     async fn take_over(&self) {
-        let mark = self.keeper().layout().bundles().join(MARK);
+        let mark = self.supervisor().layout().bundles().join(MARK);
         let is_new_board = !mark.is_dir();
         if let Err(error) = fs::create_dir_all(&mark) {
             tracing::warn!(%error, "failed to write the boot marker; the next daemon start will be treated as a \
@@ -242,7 +242,7 @@ impl Engine {
         self.has_ended(id, exit.code);
         if exit.code != 0 && !container.state.was_stopped && !container.host.auto_remove {
             let (logs, name) = (self.runtime().logs(), id.to_string());
-            let log = self.keeper().layout().lasting_log(&name);
+            let log = self.supervisor().layout().lasting_log(&name);
             if let Err(error) =
                 bramble_threads::blocking(move || logs.record_failure(&log, name)).await
             {

@@ -12,7 +12,7 @@ use crate::{
 impl Engine {
     /// This node's volume store.
     pub fn volumes(&self) -> VolumeStore {
-        VolumeStore::new(self.keeper().layout().clone())
+        VolumeStore::new(self.supervisor().layout().clone())
     }
 
     /// The names of the containers that mount each volume, whether they run or not.

@@ -188,8 +188,8 @@ fn cpu_frequency(node: &Node<'_>) -> Outcome {
 }
 
 fn temperature(node: &Node<'_>) -> Outcome {
-    let vitals = Sensors::new(node.places.sources.clone(), node.places.data.clone()).read();
-    let celsius = vitals.temperature_millicelsius.map(|it| f64::from(it) / 1_000.0);
+    let readings = Sensors::new(node.places.sources.clone(), node.places.data.clone()).read();
+    let celsius = readings.temperature_millicelsius.map(|it| f64::from(it) / 1_000.0);
     node.required(listed_or(celsius.map(|it| format!("{it:.1} °C")), "no sensor"))
 }
 

@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf};
 
-use bramble_cluster::Vitals;
+use bramble_cluster::SensorReadings;
 
 use crate::{
     board::{Sources, kibibytes, uptime},
@@ -50,7 +50,7 @@ impl Sensors {
     }
 
     /// Takes a reading. Unavailable values are zero or `None`.
-    pub fn read(&mut self) -> Vitals {
+    pub fn read(&mut self) -> SensorReadings {
         let before = self.processor;
         self.processor = read_processor(&self.sources);
         let cpu_permille = match (before, self.processor) {
@@ -61,7 +61,7 @@ impl Sensors {
         let memory_total_bytes = kibibytes(&meminfo, "MemTotal:").unwrap_or(0);
         let memory_free_bytes = kibibytes(&meminfo, "MemAvailable:").unwrap_or(memory_total_bytes);
         let (disk_used_bytes, disk_total_bytes) = self.disk();
-        Vitals {
+        SensorReadings {
             cpu_permille,
             memory_used_bytes: memory_total_bytes.saturating_sub(memory_free_bytes),
             memory_total_bytes,

@@ -99,10 +99,10 @@ async fn write(stream: &mut (impl AsyncWrite + Unpin), buffer: &mut [u8]) -> io:
 async fn receive(
     stream: &mut (impl AsyncRead + Unpin),
     buffer: &mut Vec<u8>,
-    patience: Duration,
+    time_limit: Duration,
 ) -> io::Result<bool> {
     let mut length = [0; 4];
-    match timeout(patience, stream.read(&mut length[..1])).await.map_err(|_| late())?? {
+    match timeout(time_limit, stream.read(&mut length[..1])).await.map_err(|_| late())?? {
         0 => return Ok(false),
         _ => {
             timeout(FRAME_TIME, stream.read_exact(&mut length[1..])).await.map_err(|_| late())??

@@ -65,7 +65,7 @@ async fn follow_task(
     fingerprint: &str,
     warn: &impl Fn(Vec<String>),
 ) -> Infallible {
-    let mut containers = agent.keeper().containers();
+    let mut containers = agent.supervisor().containers();
     loop {
         let task = running_task(agent);
         let replaced = async {
@@ -127,7 +127,7 @@ async fn load(
     fingerprint: &str,
 ) -> io::Result<()> {
     // The container controls the path, so links in it must not lead to a socket of the node.
-    let socket = agent.keeper().root(task).await?.resolve(admin_socket().as_ref())?;
+    let socket = agent.supervisor().root(task).await?.resolve(admin_socket().as_ref())?;
     let path = format!("/proc/self/fd/{}", socket.as_raw_fd());
     let mut json: Value = serde_json::from_slice(configuration)?;
     // The tag makes the configuration differ, so that Caddy reads the files again.

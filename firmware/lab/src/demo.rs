@@ -188,7 +188,7 @@ async fn table(nodes: &[Node], observers: &[Node]) -> String {
 fn row(node: &Node, overview: &ClusterOverview) -> Option<String> {
     let (hostname, address) = (node.hostname(), node.address().to_string());
     let node = overview.nodes.iter().find(|node| node.hostname == hostname)?;
-    let temperature = match node.vitals.as_ref().and_then(|vitals| vitals.temperature_celsius) {
+    let temperature = match node.sensor_readings.as_ref().and_then(|readings| readings.temperature_celsius) {
         Some(degrees) => format!("{degrees:.1} °C"),
         None => "no sensor".to_owned(),
     };

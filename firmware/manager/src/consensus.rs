@@ -90,13 +90,13 @@ use self::{
 use crate::{Dial, DiskKey, Leadership, clock::ClusterClock};
 
 /// Bootstrap timeout: two flushes and a single-node election.
-const FOUND_PATIENCE: Duration = Duration::from_secs(10);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long to wait for in-flight requests to release the log after Raft stops. Longer than any
 /// request takes.
-const END_PATIENCE: Duration = Duration::from_secs(30);
+const END_TIMEOUT: Duration = Duration::from_secs(30);
 /// The shorter wait that applies at process exit.
-const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Raft = openraft::Raft<Types, StateMachine>;
 
@@ -351,7 +351,7 @@ impl Consensus {
         }
         let mut leadership = self.leadership();
         let is_leading = leadership.wait_for(|leadership| leadership.is_leader_here);
-        match tokio::time::timeout(FOUND_PATIENCE, is_leading).await {
+        match tokio::time::timeout(BOOTSTRAP_TIMEOUT, is_leading).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => return Err(FoundError::Leaderless { reason: error.to_string() }),
             Err(error) => return Err(FoundError::Leaderless { reason: error.to_string() }),
@@ -367,7 +367,7 @@ impl Consensus {
     pub async fn shutdown(&self) {
         self.hand_over_to_anybody().await;
         *self.inner.lifecycle.lock().await = false;
-        if !self.end(SHUTDOWN_PATIENCE).await {
+        if !self.end(SHUTDOWN_TIMEOUT).await {
             tracing::debug!("the Raft log is still in use");
         }
         self.inner.links.close();
@@ -377,7 +377,7 @@ impl Consensus {
     /// cluster with the same ID.
     pub async fn leave(&self) -> Result<(), LogError> {
         let _lifecycle = self.inner.lifecycle.lock().await;
-        self.end(END_PATIENCE).await;
+        self.end(END_TIMEOUT).await;
         folder::remove(&self.inner.folder)?;
         self.forget_lock();
         self.inner.view.forget();
@@ -451,9 +451,9 @@ impl Consensus {
     }
 
     /// Stops openraft and waits for the log to close. Returns `false` on timeout.
-    async fn end(&self, patience: Duration) -> bool {
+    async fn end(&self, timeout: Duration) -> bool {
         let Some(log) = self.stop().await else { return true };
-        close(log, patience).await
+        close(log, timeout).await
     }
 
     /// Stops openraft if it is running, and returns the still open log.
@@ -467,7 +467,7 @@ impl Consensus {
 }
 
 /// Waits for the log to close. Returns `false` on timeout.
-async fn close(log: Arc<Log>, patience: Duration) -> bool {
+async fn close(log: Arc<Log>, timeout: Duration) -> bool {
     let others = Arc::downgrade(&log);
     drop(log);
     // In-flight requests hold the log a little longer.
@@ -476,7 +476,7 @@ async fn close(log: Arc<Log>, patience: Duration) -> bool {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(patience, closed).await.is_ok()
+    tokio::time::timeout(timeout, closed).await.is_ok()
 }
 
 /// Queries the Raft state directly. The metrics list no voters until openraft has first read its

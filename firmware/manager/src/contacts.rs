@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::{NodeId, Timestamp, Vitals};
+use bramble_cluster::{NodeId, Timestamp, SensorReadings};
 use bramble_planner::{Contact, Heard, timing::DOWN_AFTER};
 use tokio::sync::{oneshot, watch};
 
@@ -40,7 +40,7 @@ struct Book {
 #[derive(Debug)]
 struct Known {
     contact: Contact,
-    vitals: Option<Vitals>,
+    sensor_readings: Option<SensorReadings>,
     session: u64,
     instance: u128,
     /// Ends the session when a newer one takes its place.
@@ -131,8 +131,8 @@ impl Contacts {
         let session = book.sessions;
         let (replaced, is_replaced) = oneshot::channel();
         let contact = Contact { last_heard: now, is_connected: true, is_leaving: false };
-        let vitals = book.nodes.remove(&node).and_then(|known| known.vitals);
-        let known = Known { contact, vitals, session, instance, replaced: Some(replaced) };
+        let sensor_readings = book.nodes.remove(&node).and_then(|known| known.sensor_readings);
+        let known = Known { contact, sensor_readings, session, instance, replaced: Some(replaced) };
         book.nodes.insert(node, known);
         drop(book);
         self.changed();
@@ -158,10 +158,10 @@ impl Contacts {
     }
 
     /// The latest sensor readings of each node.
-    pub(crate) fn vitals(&self) -> BTreeMap<NodeId, Vitals> {
+    pub(crate) fn sensor_readings(&self) -> BTreeMap<NodeId, SensorReadings> {
         let book = self.book();
-        let vitals = |(node, known): (&NodeId, &Known)| Some((*node, known.vitals.clone()?));
-        book.nodes.iter().filter_map(vitals).collect()
+        let readings = |(node, known): (&NodeId, &Known)| Some((*node, known.sensor_readings.clone()?));
+        book.nodes.iter().filter_map(readings).collect()
     }
 
     fn changed(&self) {
@@ -185,13 +185,13 @@ impl Book {
 
 impl OpenContact {
     /// Records a heartbeat.
-    pub(crate) fn heard(&self, now: Timestamp, vitals: Option<Vitals>) {
+    pub(crate) fn heard(&self, now: Timestamp, readings: Option<SensorReadings>) {
         let mut has_returned = false;
         self.change(|known| {
             has_returned = now >= known.contact.last_heard + DOWN_AFTER;
             known.contact.last_heard = known.contact.last_heard.max(now);
-            if vitals.is_some() {
-                known.vitals = vitals;
+            if readings.is_some() {
+                known.sensor_readings = readings;
             }
         });
         // The leader may still be able to cancel a failover.

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use bramble_cluster::{ClusterState, Command, NodeId, Outcome, Peer, Timestamp, UnlockKey, Vitals};
+use bramble_cluster::{ClusterState, Command, NodeId, Outcome, Peer, Timestamp, UnlockKey, SensorReadings};
 use bramble_peering::{Founding, PeerStream, Peering, Protocol};
 use bramble_planner::why::Decision;
 use bramble_threads::JoinSet;
@@ -156,8 +156,8 @@ impl Manager {
     }
 
     /// The latest sensor readings of each node. Empty unless this node is the leader.
-    pub fn vitals(&self) -> BTreeMap<NodeId, Vitals> {
-        self.contacts.term().map(|_| self.contacts.vitals()).unwrap_or_default()
+    pub fn sensor_readings(&self) -> BTreeMap<NodeId, SensorReadings> {
+        self.contacts.term().map(|_| self.contacts.sensor_readings()).unwrap_or_default()
     }
 
     /// This node's recent decisions as leader with their reasons, oldest first.

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::consensus::{Consensus, StartError};
 
 /// Timeout for a sole voter to apply its log. That needs no peers, but a busy node may exceed it.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Makes this node's log and membership refer to the same cluster.
 ///
@@ -18,11 +18,11 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// [`StartError::Lost`] if this node was the only manager and its log is missing.
 /// [`StartError::Restore`] if the log's cluster could not be determined in time.
 pub(crate) async fn reconcile(consensus: &Consensus, peering: &Peering) -> Result<(), StartError> {
-    reconcile_within(PATIENCE, consensus, peering).await
+    reconcile_within(TIMEOUT, consensus, peering).await
 }
 
 async fn reconcile_within(
-    patience: Duration,
+    timeout: Duration,
     consensus: &Consensus,
     peering: &Peering,
 ) -> Result<(), StartError> {
@@ -33,12 +33,12 @@ async fn reconcile_within(
             return consensus.load_successor().then_some(()).ok_or(StartError::Lost);
         }
         Some(member) if consensus.is_sole_voter().await => {
-            let own = cluster_in_log(patience, consensus).await;
+            let own = cluster_in_log(timeout, consensus).await;
             if own.is_ok_and(|own| own.is_some_and(|own| own.id != member.cluster)) {
                 end_dissolving(consensus, &member).await;
             }
         }
-        None if !consensus.is_dormant() => end_founding(patience, consensus, peering).await?,
+        None if !consensus.is_dormant() => end_founding(timeout, consensus, peering).await?,
         _ => {}
     }
     Ok(())
@@ -60,7 +60,7 @@ async fn end_dissolving(consensus: &Consensus, member: &Member) {
 /// Completes an interrupted bootstrap, which left a log but no membership. Installs the membership
 /// if the log contains a cluster. Otherwise deletes the log, so that discovery restarts.
 async fn end_founding(
-    patience: Duration,
+    timeout: Duration,
     consensus: &Consensus,
     peering: &Peering,
 ) -> Result<(), StartError> {
@@ -70,7 +70,7 @@ async fn end_founding(
         );
         return Ok(());
     }
-    if let Some(cluster) = cluster_in_log(patience, consensus).await? {
+    if let Some(cluster) = cluster_in_log(timeout, consensus).await? {
         if let Err(error) = peering.adopt(&cluster) {
             tracing::error!(%error, "failed to restore cluster membership from this node's Raft log");
         }
@@ -85,7 +85,7 @@ async fn end_founding(
 
 /// The cluster whose log this node holds; `None` if the log names none.
 async fn cluster_in_log(
-    patience: Duration,
+    time_limit: Duration,
     consensus: &Consensus,
 ) -> Result<Option<Cluster>, StartError> {
     let (mut state, mut leadership) = (consensus.state(), consensus.leadership());
@@ -95,8 +95,8 @@ async fn cluster_in_log(
     let known = async {
         tokio::select! { known = is_found => known, known = is_applied => known }
     };
-    if !timeout(patience, known).await.unwrap_or(false) {
-        let reason = format!("the Raft log was not applied within {patience:?}");
+    if !timeout(time_limit, known).await.unwrap_or(false) {
+        let reason = format!("the Raft log was not applied within {time_limit:?}");
         return Err(StartError::Restore { reason });
     }
     Ok(consensus.state().borrow().cluster().cloned())

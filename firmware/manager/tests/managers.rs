@@ -26,7 +26,7 @@ use tokio::{
     time::{interval, sleep, timeout},
 };
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const BUILT_AT: Timestamp = Timestamp::from_millis(1_700_000_000_000);
 
 /// A node with peering, a manager and a stub agent that only sends heartbeats.
@@ -132,7 +132,7 @@ where
         tokio::select! {
             _ = beat.tick() => {
                 number += 1;
-                if sender.send(NodeMessage::Heartbeat { number, vitals: None }).await.is_err() {
+                if sender.send(NodeMessage::Heartbeat { number, sensor_readings: None }).await.is_err() {
                     return Vec::new();
                 }
             }
@@ -150,7 +150,7 @@ where
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        assert!(began.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
         sleep(Duration::from_millis(5)).await;
     }
 }

@@ -27,7 +27,7 @@ pub use vote::{Disagreement, Sample};
 
 const PORT: u16 = 123;
 /// Timeout for one server.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait for further servers after a response.
 const OTHERS_HAVE: Duration = Duration::from_millis(700);
 /// Maximum servers queried at once.
@@ -75,12 +75,12 @@ pub async fn ask(servers: &[String]) -> Result<Sample, AskError> {
     let mut samples = Vec::new();
     let mut reasons = Vec::new();
     let mut unwelcome = 0;
-    let mut patience = PATIENCE * 2;
-    while let Ok(Some(ended)) = timeout(patience, asked.join_next()).await {
+    let mut time_limit = TIMEOUT * 2;
+    while let Ok(Some(ended)) = timeout(time_limit, asked.join_next()).await {
         match ended {
             Ok(Ok(sample)) => {
                 samples.push(sample);
-                patience = OTHERS_HAVE;
+                time_limit = OTHERS_HAVE;
             }
             Ok(Err(error)) => {
                 unwelcome += u32::from(error.is_unwelcome());
@@ -117,7 +117,7 @@ async fn ask_name(server: String) -> Result<Sample, ServerError> {
         let found = bramble_http::resolve(host, port).await?;
         io::Result::Ok(found.into_iter().take(ADDRESSES_MAX).collect())
     };
-    let addresses = match timeout(PATIENCE, lookup).await {
+    let addresses = match timeout(TIMEOUT, lookup).await {
         Ok(found) => found.map_err(network)?,
         Err(_) => return Err(ServerError::Silent { server }),
     };
@@ -145,7 +145,7 @@ async fn ask_address(server: &str, address: SocketAddr) -> Result<Sample, Server
     getrandom::fill(&mut nonce).map_err(|error| network(io::Error::other(error.to_string())))?;
     let (sent_at, sent) = (SystemTime::now(), Instant::now());
     socket.send(&datagram::request(nonce)).await.map_err(network)?;
-    let deadline = sent + PATIENCE;
+    let deadline = sent + TIMEOUT;
     let mut bytes = [0; 512];
     loop {
         let left = deadline.saturating_duration_since(Instant::now());

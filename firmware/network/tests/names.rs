@@ -42,7 +42,7 @@ const BACKEND: NetworkId = NetworkId::from_random(1);
 const WEB: ServiceId = ServiceId::from_random(2);
 const WORKER: ServiceId = ServiceId::from_random(3);
 /// A generous timeout, even for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum By {
@@ -114,7 +114,7 @@ impl Board {
                 }
             }
         };
-        let bytes = timeout(PATIENCE, asking).await.expect("a response in time");
+        let bytes = timeout(TIMEOUT, asking).await.expect("a response in time");
         let answer = Message::from_octets(bytes).expect("a message");
         assert!(answer.is_answer(&query), "{name}: mismatched response");
         let asked = query.sole_question().expect("a question").qname().to_string();

@@ -47,7 +47,7 @@ const LOGS: [(&str, NodeLogSource); 3] = [
 impl Diagnostics for ThisNode {
     async fn node_log(&self, query: NodeLogQuery) -> Result<NodeLogStream, NodeError> {
         let log = match query.source {
-            NodeLogSource::Daemon => NodeLog::daemon(self.keeper.layout().run_dir()),
+            NodeLogSource::Daemon => NodeLog::daemon(self.supervisor.layout().run_dir()),
             NodeLogSource::Kernel => NodeLog::kernel(&Places::default())
                 .map_err(|error| NodeError::Unsupported(error.to_string()))?,
             NodeLogSource::Panic => NodeLog::last_panic(&self.data_dir),

@@ -6,7 +6,7 @@
 
 use std::{fs, io, path::Path};
 
-use bramble_containers::Keeper;
+use bramble_containers::Supervisor;
 use bramble_peering::forget_identity;
 use futures_util::future::join_all;
 
@@ -90,19 +90,19 @@ pub(crate) fn clear(data_dir: &Path) {
 }
 
 /// Stops and removes the tasks. Standalone containers keep running.
-pub async fn stop_tasks(keeper: &Keeper) {
-    let containers = keeper.list();
+pub async fn stop_tasks(supervisor: &Supervisor) {
+    let containers = supervisor.list();
     let tasks = containers.iter().filter(|container| container.owner.task().is_some());
     let stops = tasks.map(|container| async {
-        let stopped = keeper.stop(container.id, Some(STOP_GRACE)).await;
-        stopped.and(keeper.remove(container.id).await)
+        let stopped = supervisor.stop(container.id, Some(STOP_GRACE)).await;
+        stopped.and(supervisor.remove(container.id).await)
     });
     for stopped in join_all(stops).await {
         if let Err(error) = stopped {
             tracing::warn!(%error, "failed to remove a container");
         }
     }
-    let logs = bramble_containers::logs::LogStore::new(keeper.layout());
+    let logs = bramble_containers::logs::LogStore::new(supervisor.layout());
     if let Err(error) = bramble_threads::blocking(move || logs.retain_tasks(&[].into())).await {
         tracing::warn!(%error, "failed to remove the saved task logs");
     }

@@ -16,7 +16,7 @@ use bramble_api_types::{
 use bramble_cluster::{ContainerId, Metric, NetworkMap, PortConfig, TaskId};
 use bramble_config::Config;
 use bramble_containers::{
-    CallError, ContainerRoot, ExecIo, ExecRequest, Keeper, LogError, LogQuery, Process, Usage,
+    CallError, ContainerRoot, ExecIo, ExecRequest, Supervisor, LogError, LogQuery, Process, Usage,
 };
 use bramble_control::local_node::{Containers, Facts, LocalNode, Log, StartedExec};
 use bramble_host::{Sources, boot::Report};
@@ -46,7 +46,7 @@ pub struct ThisNode {
     /// The health warnings.
     pub warnings: HealthWarnings,
     /// The supervisor.
-    pub keeper: Keeper,
+    pub supervisor: Supervisor,
     /// The connections to other nodes.
     pub peering: Peering,
     /// Runs the tasks.
@@ -94,8 +94,8 @@ impl LocalNode for ThisNode {
         let read =
             move || bramble_host::metrics(&Sources::default(), &hostname, &data, LINK_PREFIX);
         let mut metrics = bramble_threads::spawn_blocking(read).await.unwrap_or_default();
-        let vitals = self.agent.get().map(Agent::vitals).unwrap_or_default();
-        if let Some(degrees) = vitals.temperature_millicelsius {
+        let readings = self.agent.get().map(Agent::sensor_readings).unwrap_or_default();
+        if let Some(degrees) = readings.temperature_millicelsius {
             let help = "CPU temperature.";
             let sensor = [("chip", "cpu_thermal"), ("sensor", "temp1")];
             let metric = Metric::gauge("node_hwmon_temp_celsius", help);
@@ -117,7 +117,7 @@ impl Containers for ThisNode {
     }
 
     fn log(&self, task: TaskId, query: LogQuery) -> Result<Log, LogError> {
-        let reader = self.keeper.logs(task, query)?;
+        let reader = self.supervisor.logs(task, query)?;
         let entries = stream::unfold(Some(reader), |reader| async move {
             let mut reader = reader?;
             match reader.next().await {
@@ -135,7 +135,7 @@ impl Containers for ThisNode {
         request: ExecRequest,
         io: ExecIo,
     ) -> Result<StartedExec, CallError> {
-        let running = self.keeper.exec(container, request, io).await?;
+        let running = self.supervisor.exec(container, request, io).await?;
         let pid = running.pid;
         // The process dies with its supervisor.
         let exit = async { running.wait().await.unwrap_or(KILLED) };
@@ -143,19 +143,19 @@ impl Containers for ThisNode {
     }
 
     async fn root(&self, container: ContainerId) -> io::Result<ContainerRoot> {
-        self.keeper.root(container).await
+        self.supervisor.root(container).await
     }
 
     async fn rootfs(&self, container: ContainerId) -> io::Result<PathBuf> {
-        self.keeper.rootfs(container).await
+        self.supervisor.rootfs(container).await
     }
 
     async fn processes(&self, container: ContainerId) -> Vec<Process> {
-        self.keeper.processes(container).await
+        self.supervisor.processes(container).await
     }
 
     async fn usage(&self, container: ContainerId) -> Usage {
-        self.keeper.usage(container).await
+        self.supervisor.usage(container).await
     }
 }
 

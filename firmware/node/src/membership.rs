@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::PathBuf};
 
 use async_trait::async_trait;
 use bramble_cluster::{Availability, ClusterSpec, Digest, UnlockKey};
-use bramble_containers::Keeper;
+use bramble_containers::Supervisor;
 use bramble_control::{
     NodeError,
     membership::{Membership, MembershipState},
@@ -28,7 +28,7 @@ pub struct NodeMembership {
     /// Holds the Raft log.
     pub manager: Manager,
     /// The supervisor.
-    pub keeper: Keeper,
+    pub supervisor: Supervisor,
     /// Runs the tasks.
     pub agent: CurrentAgent,
     /// Whether the node discovers a cluster automatically.
@@ -108,7 +108,7 @@ impl Membership for NodeMembership {
         if let Some(agent) = self.agent.get() {
             agent.shut_down();
         }
-        leave::stop_tasks(&self.keeper).await;
+        leave::stop_tasks(&self.supervisor).await;
         (self.restart)();
         Ok(())
     }

@@ -31,10 +31,10 @@ pub async fn run(control: Arc<Control>, agent: CurrentAgent) -> Infallible {
         sleep_until(started + INTERVAL * tick() + INTERVAL).await;
         let containers = running(agent);
         let ids: Vec<ContainerId> = containers.iter().map(|it| it.id).collect();
-        let counters = control.engine.keeper().counters(ids).await;
+        let counters = control.engine.supervisor().counters(ids).await;
         let services = by_service(&containers, &before, &counters, sampled.elapsed());
         (before, sampled) = (counters, Instant::now());
-        control.usage.record(tick(), agent.vitals(), services);
+        control.usage.record(tick(), agent.sensor_readings(), services);
     }
 }
 

@@ -12,7 +12,7 @@ use std::{fmt, io, marker::PhantomData, sync::Arc, time::Duration};
 
 use bramble_cluster::{
     AssignmentChange, Image, NetworkMapChange, NodeDescription, NodeId, Peer, PrefetchOrder,
-    PrefetchReport, TaskReport, Timestamp, Vitals,
+    PrefetchReport, TaskReport, Timestamp, SensorReadings,
     format::{self, FormatError},
 };
 use bytes::Bytes;
@@ -34,7 +34,8 @@ pub enum NodeMessage {
         /// Starts at 1 in each session. Echoed in the response.
         number: u64,
         /// Sensor readings, sent with every 50th heartbeat.
-        vitals: Option<Vitals>,
+        #[serde(rename = "vitals")]
+        sensor_readings: Option<SensorReadings>,
     },
     /// Task status reports. Resent with a new sequence number until acknowledged.
     Reports {

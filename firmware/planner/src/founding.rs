@@ -9,7 +9,7 @@
 //! - A node that discovers a member joins it immediately.
 //! - The lowest ID bootstraps after [`FOUND_AFTER`], or from [`SEEK_FOR`] on if it has discovered
 //!   peers but no new one for [`QUIET_FOR`]. A lone node always waits the full time.
-//! - A node waits an extra [`PATIENCE`] per lower ID, so a hung node cannot block it forever.
+//! - A node waits an extra [`TIMEOUT`] per lower ID, so a hung node cannot block it forever.
 //! - Of two clusters, the used one survives, then the older, then the lower ID
 //!   ([`ClusterFacts::survives`]). Both sides compare the same facts and so agree. A used cluster
 //!   never dissolves.
@@ -35,7 +35,7 @@ pub const QUIET_FOR: Duration = Duration::from_secs(1);
 pub const FOUND_AFTER: Duration = Duration::from_secs(3);
 
 /// The extra wait for each discovering node with a lower ID.
-pub const PATIENCE: Duration = Duration::from_secs(4);
+pub const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The range of the ID-based jitter that keeps nodes from acting simultaneously.
 pub const JITTER: Duration = Duration::from_millis(250);
@@ -155,7 +155,7 @@ fn seek(me: NodeId, elapsed: Duration, neighbours: &BTreeMap<NodeId, Neighbour>)
 fn found_at(me: NodeId, neighbours: &BTreeMap<NodeId, Neighbour>) -> Duration {
     let lower = u32::try_from(neighbours.range(..me).count()).unwrap_or(u32::MAX);
     if lower > 0 {
-        return FOUND_AFTER.saturating_add(PATIENCE.saturating_mul(lower)) + jitter(me);
+        return FOUND_AFTER.saturating_add(TIMEOUT.saturating_mul(lower)) + jitter(me);
     }
     match neighbours.values().map(|neighbour| neighbour.first_heard).max() {
         Some(last) => (SEEK_FOR + jitter(me)).max(last.saturating_add(QUIET_FOR)).min(FOUND_AFTER),

@@ -44,16 +44,16 @@ pub const CUT_OFF_KILL_AFTER: Duration = Duration::from_millis(1_100);
 
 /// The supervisor kills those tasks if their lease is not renewed for this long, in case the daemon
 /// hangs.
-pub const KEEPER_KILL_AFTER: Duration = Duration::from_millis(1_200);
+pub const SUPERVISOR_KILL_AFTER: Duration = Duration::from_millis(1_200);
 
 /// The margin for a kill on a busy node, before the leader starts the task elsewhere.
 const KILL_MARGIN: Duration = Duration::from_millis(300);
 
 const _: () = assert!(HEARTBEAT.as_millis() * 3 < CUT_OFF_AFTER.as_millis());
 const _: () = assert!(CUT_OFF_AFTER.as_millis() < CUT_OFF_KILL_AFTER.as_millis());
-const _: () = assert!(CUT_OFF_KILL_AFTER.as_millis() < KEEPER_KILL_AFTER.as_millis());
+const _: () = assert!(CUT_OFF_KILL_AFTER.as_millis() < SUPERVISOR_KILL_AFTER.as_millis());
 const _: () = assert!(
-    KEEPER_KILL_AFTER.as_millis() + KILL_MARGIN.as_millis() <= DOWN_AFTER.as_millis(),
+    SUPERVISOR_KILL_AFTER.as_millis() + KILL_MARGIN.as_millis() <= DOWN_AFTER.as_millis(),
     "a partitioned node must kill its tasks before the leader may start them elsewhere"
 );
 
@@ -76,10 +76,10 @@ pub const GOOD_RUN: Duration = Duration::from_secs(10);
 pub const STABLE_RUN: Duration = Duration::from_secs(300);
 
 /// How long a task that should leave its node waits for its successor to run.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a start-first successor waits for resources before its predecessor is stopped.
-pub const ROOM_PATIENCE: Duration = Duration::from_secs(5);
+pub const CAPACITY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a node must be ready before tasks are rebalanced to it.
 pub const REBALANCE_AFTER: Duration = Duration::from_secs(10);

@@ -47,7 +47,7 @@ impl Disk {
         let recorded = |name: &str| {
             map.volumes.values().find(|it| it.node == self.node && it.copy.name == name)
         };
-        let layout = self.engine.keeper().layout();
+        let layout = self.engine.supervisor().layout();
         let mut volumes = self.engine.volumes().list().await;
         // Anonymous volumes come and go with their containers, unless a service names one.
         volumes.retain(|it| {
@@ -91,7 +91,7 @@ impl Disk {
     pub(crate) async fn create(&self, copy: VolumeCopy, options: Labels) -> Result<(), DiskError> {
         if copy.is_path() {
             let path = path_on_node(&copy.name, self.node, &self.hostname);
-            let layout = self.engine.keeper().layout().clone();
+            let layout = self.engine.supervisor().layout().clone();
             blocking(move || create_host_path(&layout, Path::new(&path))).await?;
         } else {
             let volume = self.engine.volumes().create(&copy.name, copy.labels, options).await?;
@@ -124,7 +124,7 @@ impl Disk {
 
     /// Locks exactly this copy, provided that no container uses it.
     async fn lock(&self, copy: &VolumeCopy) -> Result<HeldVolume, DiskError> {
-        let lock = self.engine.keeper().hold_volume(&copy.name).await?;
+        let lock = self.engine.supervisor().hold_volume(&copy.name).await?;
         if !self.probe(&copy.name).await?.is_some_and(|found| found.holds(copy)) {
             return Err(DiskError::Replaced(copy.name.clone()));
         }
@@ -136,6 +136,6 @@ impl Disk {
 
     async fn probe(&self, name: &str) -> io::Result<Option<VolumeCopy>> {
         let (Self { node, hostname, engine }, name) = (self.clone(), name.to_owned());
-        blocking(move || probe_volume(engine.keeper().layout(), (node, &hostname), &name)).await
+        blocking(move || probe_volume(engine.supervisor().layout(), (node, &hostname), &name)).await
     }
 }

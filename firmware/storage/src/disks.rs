@@ -16,7 +16,7 @@ use std::{
 
 use bramble_api_types::disk::MountStatus;
 use bramble_cluster::{DiskSpec, DiskSpecs, NetworkMap, NodeId};
-use bramble_containers::{Keeper, Layout};
+use bramble_containers::{Supervisor, Layout};
 use tokio::sync::{oneshot, watch};
 
 use self::mounts::Mounts;
@@ -43,7 +43,7 @@ pub enum DiskError {
 /// The disks of one node. Clones share their state.
 #[derive(Debug, Clone)]
 pub struct Disks {
-    keeper: Keeper,
+    supervisor: Supervisor,
     /// The node's ID and host name.
     node: (NodeId, String),
     /// The kernel's name of an appliance's boot disk; `None` on a Linux host.
@@ -77,10 +77,10 @@ enum Work {
 
 impl Disks {
     /// Starts from the disks that the node last knew.
-    pub fn new(keeper: Keeper, node: (NodeId, String), boot_disk: Option<String>) -> Self {
-        let wanted = Wanted { disks: keeper.layout().known_disks(), ..Wanted::default() };
+    pub fn new(supervisor: Supervisor, node: (NodeId, String), boot_disk: Option<String>) -> Self {
+        let wanted = Wanted { disks: supervisor.layout().known_disks(), ..Wanted::default() };
         Self {
-            keeper,
+            supervisor,
             node,
             boot_disk,
             wanted: watch::Sender::new(wanted),
@@ -175,7 +175,7 @@ impl Disks {
     }
 
     fn layout(&self) -> &Layout {
-        self.keeper.layout()
+        self.supervisor.layout()
     }
 
     fn activities(&self) -> MutexGuard<'_, BTreeMap<String, Activity>> {

@@ -57,7 +57,7 @@ impl Reconciler {
         mut maps: watch::Receiver<Arc<NetworkMap>>,
         warn: impl Fn(Vec<Warning>) + Send,
     ) -> Infallible {
-        let mut directory = DirectoryWatch::new(&self.disk.engine.keeper().layout().volumes())
+        let mut directory = DirectoryWatch::new(&self.disk.engine.supervisor().layout().volumes())
             .inspect_err(|error| tracing::warn!(%error, "failed to watch the volumes; polling"))
             .ok();
         let mut memory = Memory::default();
@@ -123,7 +123,7 @@ impl Reconciler {
                     .any(|user| map.services.values().any(|name| *name == user.service))
         };
         let missing = own.filter(|it| it.state == VolumeState::Missing && is_wanted(it));
-        let is_diskless = self.disk.engine.keeper().layout().diskless_marker().exists();
+        let is_diskless = self.disk.engine.supervisor().layout().diskless_marker().exists();
         memory.warnings.extend(missing.filter(|_| !is_diskless).map(|it| {
             let name = &it.copy.name;
             let text = match it.copy.is_mount || map.disks.values().any(|disk| disk.overlaps(name))

@@ -135,7 +135,7 @@ pub fn receive(arriving: ArrivingVolume, stream: impl Read) -> Result<(), Receiv
 mod tests {
     use std::fs;
 
-    use bramble_containers::{Keeper, Layout, VolumeStore};
+    use bramble_containers::{Supervisor, Layout, VolumeStore};
 
     use super::*;
 
@@ -143,7 +143,7 @@ mod tests {
     async fn only_a_complete_later_copy_of_the_same_volume_replaces_one() {
         let base = tempfile::tempdir().unwrap();
         let [from, to] = ["a", "b"].map(|it| Layout::new(base.path(), base.path().join(it), "/"));
-        let (source, keeper) = (VolumeStore::new(from), Keeper::absent(to.clone()));
+        let (source, supervisor) = (VolumeStore::new(from), Supervisor::absent(to.clone()));
         let volume = source.create("db", Labels::new(), Labels::new()).await.unwrap();
         let id = source.identity("db").await.unwrap().id;
         let foreign = bramble_cluster::VolumeId::from_random(1);
@@ -158,7 +158,7 @@ mod tests {
             fs::write(volume.path.join("row"), text).unwrap();
             let mut stream = Vec::new();
             Outgoing::new(volume.clone(), VolumeIdentity { id, epoch }).write(&mut stream).unwrap();
-            let arriving = keeper.begin_migration("db").await.unwrap().unwrap();
+            let arriving = supervisor.begin_migration("db").await.unwrap().unwrap();
             let received = receive(arriving, &stream[..stream.len() - cut]);
             assert_eq!(received.is_ok(), is_accepted, "{text}: {received:?}");
             let copy = VolumeStore::new(to.clone()).find("db").await.unwrap();
@@ -176,7 +176,7 @@ mod tests {
         let volume = source.create("db", Labels::new(), Labels::new()).await.unwrap();
         fs::write(sent, "").unwrap();
         Outgoing::new(volume, source.identity("db").await.unwrap()).write(&mut stream).unwrap();
-        let arriving = Keeper::absent(to).begin_migration("db").await.unwrap().unwrap();
+        let arriving = Supervisor::absent(to).begin_migration("db").await.unwrap().unwrap();
         receive(arriving, &stream[..]).unwrap();
         assert!(received.exists());
     }

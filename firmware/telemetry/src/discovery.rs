@@ -108,7 +108,7 @@ pub(crate) fn board(node: NodeId, report: &BoardReport, is_commanded: bool) -> V
         it.entity("binary_sensor", "undervoltage", "Undervoltage", flag("problem", "undervoltage"));
         it.entity("binary_sensor", "slowed", "Slowed down", flag("problem", "slowed"));
     }
-    if report.vitals.temperature_millicelsius.is_some() {
+    if report.sensor_readings.temperature_millicelsius.is_some() {
         let degrees = json!({
             "device_class": "temperature", "state_class": "measurement", "unit_of_measurement": "°C",
             "suggested_display_precision": 0,
@@ -305,7 +305,7 @@ mod tests {
             power: Some(Throttled::from_flags(1)),
             ..BoardReport::default()
         };
-        report.vitals.temperature_millicelsius = Some(48_500);
+        report.sensor_readings.temperature_millicelsius = Some(48_500);
         let (device, state) = (board(node(7), &report, false), board_state(&report));
         assert_eq!(device["device"]["via_device"], cluster_device(CLUSTER));
         assert_eq!(device["state_topic"], of_board(node(7), "state"));

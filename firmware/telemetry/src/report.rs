@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bramble_api_types::{json::rfc3339, live::Problem, replication::Replication};
 use bramble_cluster::{
     Availability, ClusterId, ClusterState, Node, NodeState, Role, Service, Timestamp, UpdateState,
-    Vitals,
+    SensorReadings,
 };
 use bramble_host::mailbox::Throttled;
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ pub(crate) struct BoardReport {
     /// When each of its volumes with a schedule was last backed up.
     pub(crate) backups: BTreeMap<String, Option<Timestamp>>,
     /// Its sensor readings.
-    pub(crate) vitals: Vitals,
+    pub(crate) sensor_readings: SensorReadings,
     /// The SHA-256 of its dashboard's certificate, if the dashboard is served.
     pub(crate) page_fingerprint: Option<String>,
     /// Its cluster.
@@ -56,26 +56,26 @@ pub(crate) struct BoardReport {
 /// The payload of `bramble/board/<id>/state`. Units are degrees Celsius, bytes, percent and
 /// seconds. A node without a thermal sensor has no `temperature`.
 pub(crate) fn board_state(report: &BoardReport) -> Value {
-    let vitals = &report.vitals;
+    let readings = &report.sensor_readings;
     let mut state = json!({
         "hostname": report.hostname,
         "version": report.version,
         "role": report.role,
         "tasks": report.tasks_running,
-        "cpu_percent": f64::from(vitals.cpu_permille) / 10.0,
-        "memory_used": vitals.memory_used_bytes,
-        "memory_total": vitals.memory_total_bytes,
-        "memory_percent": percent(vitals.memory_used_bytes, vitals.memory_total_bytes),
-        "disk_used": vitals.disk_used_bytes,
-        "disk_total": vitals.disk_total_bytes,
-        "disk_percent": percent(vitals.disk_used_bytes, vitals.disk_total_bytes),
-        "uptime": vitals.uptime.as_secs(),
+        "cpu_percent": f64::from(readings.cpu_permille) / 10.0,
+        "memory_used": readings.memory_used_bytes,
+        "memory_total": readings.memory_total_bytes,
+        "memory_percent": percent(readings.memory_used_bytes, readings.memory_total_bytes),
+        "disk_used": readings.disk_used_bytes,
+        "disk_total": readings.disk_total_bytes,
+        "disk_percent": percent(readings.disk_used_bytes, readings.disk_total_bytes),
+        "uptime": readings.uptime.as_secs(),
         "has_problems": !report.problems.is_empty(),
         "problems": report.problems,
         "backup_problems": report.backup_problems,
         "page_fingerprint": report.page_fingerprint,
     });
-    if let Some(temperature) = vitals.temperature_millicelsius {
+    if let Some(temperature) = readings.temperature_millicelsius {
         state["temperature"] = json!(f64::from(temperature) / 1000.0);
     }
     if let Some(oldest) = report.backups.values().min() {

@@ -53,7 +53,7 @@ impl Sources {
             problems: self.warnings.texts(),
             backup_problems: self.control.backups.warnings(),
             backups: self.control.backups.last_successes(),
-            vitals: self.agent.get().map(Agent::vitals).unwrap_or_default(),
+            sensor_readings: self.agent.get().map(Agent::sensor_readings).unwrap_or_default(),
             page_fingerprint: self.dashboard_fingerprint.as_ref().map(|it| it.borrow().clone()),
             cluster: membership.member().map(|member| member.cluster),
             power: *self.power.borrow(),

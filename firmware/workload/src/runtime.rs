@@ -4,7 +4,7 @@ use std::{io, net::IpAddr, path::PathBuf};
 
 use bramble_cluster::{ContainerId, Digest, chain};
 use bramble_containers::{
-    CreateError, Keeper, NetworkMode, OwnNetwork, Owner, QuotaError, limit_size, logs::LogStore,
+    CreateError, Supervisor, NetworkMode, OwnNetwork, Owner, QuotaError, limit_size, logs::LogStore,
 };
 use bramble_images::{ImageStore, RootfsError};
 use bramble_network::RESOLVER_INSIDE;
@@ -41,7 +41,7 @@ pub enum PrepareError {
 #[derive(Debug, Clone)]
 pub struct Runtime {
     /// The supervisor.
-    pub keeper: Keeper,
+    pub supervisor: Supervisor,
     /// The image store.
     pub images: ImageStore,
 }
@@ -76,10 +76,10 @@ impl Runtime {
 
     /// Creates a container, which the supervisor can then start.
     pub async fn create(&self, workload: Workload) -> Result<(), PrepareError> {
-        self.keeper.create(workload.request()?).await?;
+        self.supervisor.create(workload.request()?).await?;
         // A standalone container has its own record.
         if workload.owner.task().is_some() {
-            let (layout, id) = (self.keeper.layout(), workload.id);
+            let (layout, id) = (self.supervisor.layout(), workload.id);
             let failed = |source: io::Error| CreateError::File { path: layout.bundle(id), source };
             workload.spec.save(layout, id).map_err(failed)?;
         }
@@ -89,7 +89,7 @@ impl Runtime {
                 tracing::warn!(id = %workload.id, %error, "ignoring the container's log driver");
                 None
             });
-        let log = workload.log.unwrap_or_else(|| self.keeper.layout().log(workload.id));
+        let log = workload.log.unwrap_or_else(|| self.supervisor.layout().log(workload.id));
         let logs = self.logs();
         let register = move || {
             logs.register(&log, destination)
@@ -100,7 +100,7 @@ impl Runtime {
 
     /// The saved logs of this node.
     pub fn logs(&self) -> LogStore {
-        LogStore::new(self.keeper.layout())
+        LogStore::new(self.supervisor.layout())
     }
 
     /// Finishes forwarding a log and removes its saved part. Logs a failure.
@@ -114,19 +114,19 @@ impl Runtime {
 
     /// Kills a container if it runs, and removes its bundle and anonymous volumes. Logs a failure.
     pub async fn remove(&self, id: ContainerId) {
-        let log = self.keeper.layout().log(id);
+        let log = self.supervisor.layout().log(id);
         // A log from before a reboot has no ring, and stays until its task is deleted.
         if log.exists() {
             self.remove_log(log).await;
         }
-        if let Err(error) = self.keeper.remove(id).await {
+        if let Err(error) = self.supervisor.remove(id).await {
             tracing::warn!(%id, error = chain(&error), "failed to remove a container");
         }
     }
 
     /// Removes the containers that an earlier daemon created for these owners but did not start.
     pub async fn remove_unstarted(&self, is_selected: impl Fn(Owner) -> bool) {
-        for (id, owner) in self.keeper.unstarted() {
+        for (id, owner) in self.supervisor.unstarted() {
             if is_selected(owner) {
                 self.remove(id).await;
             }

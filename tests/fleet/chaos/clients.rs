@@ -25,7 +25,7 @@ use crate::{
 /// The number of concurrent writers.
 pub(super) const WRITERS: u64 = 4;
 /// Request timeout.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const READ_EVERY: Duration = Duration::from_millis(250);
 const SERVICES_MIN: usize = 3;
 const SERVICES_MAX: usize = 12;
@@ -100,14 +100,14 @@ impl Clients {
         let replicas = random.between(1, REPLICAS_MAX - 1);
         let name = self.ledger().begin_creation(replicas);
         let body = specification(&name, &[], Wanted { replicas, revision: 0 });
-        let answer = ask(socket, "POST", "/services/create", Some(&body), PATIENCE);
+        let answer = ask(socket, "POST", "/services/create", Some(&body), TIMEOUT);
         let id = answer.as_ref().and_then(|answer| answer.body["ID"].as_str()).unwrap_or_default();
         self.ledger().end_creation(&name, id, outcome(answer.as_ref()));
     }
 
     fn remove(&self, socket: &Path, name: &str, id: &str) {
         self.ledger().begin_removal(name);
-        let answer = ask(socket, "DELETE", &format!("/services/{id}"), None, PATIENCE);
+        let answer = ask(socket, "DELETE", &format!("/services/{id}"), None, TIMEOUT);
         self.ledger().end_removal(name, outcome(answer.as_ref()));
     }
 
@@ -120,7 +120,7 @@ impl Clients {
     }
 
     fn change(&self, socket: &Path, name: &str, id: &str, random: &mut Random) {
-        let found = ask(socket, "GET", &format!("/services/{id}"), None, PATIENCE);
+        let found = ask(socket, "GET", &format!("/services/{id}"), None, TIMEOUT);
         let Some(found) = found.filter(|found| found.status == 200) else { return };
         let found = services(&Value::Array(vec![found.body])).unwrap_or_default();
         let Some(seen) = found.get(name) else { return };
@@ -136,7 +136,7 @@ impl Clients {
         };
         let body = specification(name, &[&seen.marks[..], &[mark]].concat(), wanted);
         let path = format!("/services/{id}/update?version={}", seen.version);
-        let answer = ask(socket, "POST", &path, Some(&body), PATIENCE);
+        let answer = ask(socket, "POST", &path, Some(&body), TIMEOUT);
         self.ledger().end_change(name, mark, outcome(answer.as_ref()));
     }
 
@@ -149,7 +149,7 @@ impl Clients {
             let promises = self.ledger().promises();
             let asked = Instant::now();
             let socket = &self.sockets[usize::from(board) - 1];
-            let Some(answer) = ask(socket, "GET", "/services", None, PATIENCE) else { continue };
+            let Some(answer) = ask(socket, "GET", "/services", None, TIMEOUT) else { continue };
             if answer.status != 200 || answer.is_old {
                 continue;
             }

@@ -15,7 +15,7 @@ use crate::{
 /// How long the cluster must stay converged.
 const WELL_FOR: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a task may take to move.
 const MOVE_MILLISECONDS: u64 = 2_000;
 
@@ -55,7 +55,7 @@ fn look(lab: &Lab) -> Result<(Services, Option<String>), String> {
     let mut agreed = None;
     for board in 1..=lab.boards {
         let get = |path| {
-            let answer = ask(&lab.socket(board), "GET", path, None, PATIENCE);
+            let answer = ask(&lab.socket(board), "GET", path, None, TIMEOUT);
             let answer = answer.ok_or_else(|| format!("board {board} does not answer"))?;
             match answer.status == 200 && !answer.is_old {
                 true => Ok(answer.body),
@@ -93,7 +93,7 @@ fn look(lab: &Lab) -> Result<(Services, Option<String>), String> {
 
 /// Whether a service's newest task was just created by rebalancing.
 fn is_balanced_last(lab: &Lab, service: &str) -> bool {
-    let picture = first_line(&lab.socket(1), "/bramble/live", PATIENCE).unwrap_or_default();
+    let picture = first_line(&lab.socket(1), "/bramble/live", TIMEOUT).unwrap_or_default();
     let things = picture["put"].as_object().into_iter().flatten();
     let tasks = things.filter(|(key, it)| key.starts_with("task ") && it["name"] == service);
     tasks.map(|(_, task)| task).max_by_key(|task| task["created"].as_u64()).is_some_and(|task| {

@@ -50,7 +50,7 @@ impl RestSite {
     pub(crate) fn set_resolver(&self) {
         let project = &self.site.project;
         project.write("resolv.conf", "nameserver 10.67.0.200\n");
-        let node = project.lab.keeper(1);
+        let node = project.lab.supervisor(1);
         project.run(&format!(
             "nsenter --mount --target {node} mount --bind $PWD/resolv.conf /etc/resolv.conf"
         ));

@@ -86,7 +86,7 @@ impl Site {
     pub(super) fn file(&self, service: &str, volume: &str, name: &str) -> PathBuf {
         let (lab, node) = (&self.project.lab, self.node_of(service));
         let path = lab.docker(node, &["volume", "inspect", "-f", "{{.Mountpoint}}", volume]);
-        format!("/proc/{}/root{}/{name}", lab.keeper(node), path.trim()).into()
+        format!("/proc/{}/root{}/{name}", lab.supervisor(node), path.trim()).into()
     }
 }
 

@@ -10,7 +10,7 @@ use bramble_cluster::{
 use bramble_planner::volumes::{best_node_for, plan_move};
 
 use crate::{
-    behaviour::Behaviour, invariants::data_is_handed_over, operator::node_wish, world::World,
+    behaviour::Behaviour, invariants::data_is_handed_over, operator::node_command, world::World,
 };
 
 const SERVICES: [(&str, &[&str]); 5] = [
@@ -36,7 +36,7 @@ impl World {
                 self.recover(&state, volume)
             }
             (0..5, Some(volume)) => start_move(&state, volume, node),
-            (5, _) => node_wish(&state, &mut self.random),
+            (5, _) => node_command(&state, &mut self.random),
             _ => Some(self.deploy(&state)),
         };
         command.into_iter().for_each(|command| self.request(command));

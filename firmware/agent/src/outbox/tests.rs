@@ -23,7 +23,7 @@ fn a_report_is_kept_until_acknowledged() {
     outbox.put(report(1, TaskState::Running), now);
     assert_eq!(sent(&outbox, now), Some((1, vec![TaskState::Running])));
     assert_eq!(sent(&outbox, now), None, "it is in flight");
-    assert_eq!(sent(&outbox, now + PATIENCE), Some((2, vec![TaskState::Running])));
+    assert_eq!(sent(&outbox, now + TIMEOUT), Some((2, vec![TaskState::Running])));
     outbox.acknowledge(1);
     assert!(!outbox.is_empty(), "a stale acknowledgement is ignored");
     outbox.acknowledge(2);

@@ -211,10 +211,10 @@ impl<'a> Open<'a> {
             return Err(Ended::Silent(search));
         }
         let is_first = self.number == 0;
-        let vitals = &mut self.session.vitals;
-        let has_news = is_first || vitals.has_changed().unwrap_or(false);
-        let vitals = has_news.then(|| vitals.borrow_and_update().clone());
-        if vitals.is_some() {
+        let sensor_readings = &mut self.session.sensor_readings;
+        let has_news = is_first || sensor_readings.has_changed().unwrap_or(false);
+        let sensor_readings = has_news.then(|| sensor_readings.borrow_and_update().clone());
+        if sensor_readings.is_some() {
             self.describe().await?;
         }
         for report in self.session.prefetches.take_reports() {
@@ -225,7 +225,7 @@ impl<'a> Open<'a> {
         if self.sent.len() > HEARTBEATS_KEPT {
             self.sent.pop_front();
         }
-        self.send(NodeMessage::Heartbeat { number: self.number, vitals }).await
+        self.send(NodeMessage::Heartbeat { number: self.number, sensor_readings }).await
     }
 
     /// Sends the node description if it has changed, for example its addresses.

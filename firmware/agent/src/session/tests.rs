@@ -46,7 +46,7 @@ struct World {
     listed: watch::Receiver<u64>,
     running: JoinHandle<Infallible>,
     _run: tempfile::TempDir,
-    vitals: watch::Sender<Vitals>,
+    sensor_readings: watch::Sender<SensorReadings>,
     description: watch::Sender<NodeDescription>,
 }
 
@@ -88,7 +88,7 @@ fn world(count: u128, dead: u128) -> World {
     let outbox = Outbox::default();
     let managers =
         watch::Sender::new(Managers { leader: None, peers: (1..=count).map(peer).collect() });
-    let (vitals_sender, vitals) = watch::channel(Vitals::default());
+    let (sensor_readings_sender, sensor_readings) = watch::channel(SensorReadings::default());
     let (images, images_receiver) = watch::channel(Listing::default());
     let (listed_sender, listed) = watch::channel(0);
     let (leaving, is_leaving) = watch::channel(false);
@@ -103,7 +103,7 @@ fn world(count: u128, dead: u128) -> World {
         describe: Arc::new(move || described.borrow().clone()),
         images: images_receiver,
         listed: listed_sender,
-        vitals,
+        sensor_readings,
         devices: watch::channel(Arc::default()).1,
         is_leaving,
     };
@@ -117,7 +117,7 @@ fn world(count: u128, dead: u128) -> World {
         listed,
         running: tokio::spawn(session.run()),
         _run: run,
-        vitals: vitals_sender,
+        sensor_readings: sensor_readings_sender,
         description,
     }
 }
@@ -329,7 +329,7 @@ async fn a_slow_leader_learns_of_a_change_that_an_abandoned_search_carried() {
     world.description.send_modify(|description| description.hostname = "renamed".to_owned());
     let search = world.asked(1).await;
     assert_eq!(search.hello.description.hostname, "renamed");
-    world.vitals.send_modify(|_| {});
+    world.sensor_readings.send_modify(|_| {});
     let described = async {
         loop {
             match leader.receive().await {

@@ -71,7 +71,7 @@ async fn attend(
             }
             None => {
                 number += 1;
-                let sent = sender.send(NodeMessage::Heartbeat { number, vitals: None });
+                let sent = sender.send(NodeMessage::Heartbeat { number, sensor_readings: None });
                 timeout(TIMEOUT, sent).await?.map_err(io::Error::other)?;
             }
             Some(LeaderMessage::HeartbeatAnswer { .. }) => answered_at = Instant::now(),

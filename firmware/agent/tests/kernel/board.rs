@@ -19,7 +19,7 @@ use bramble_cluster::{
     TaskId, TaskSpec, TaskStatus,
 };
 use bramble_containers::{
-    ContainerRequest, ContainerState, Keeper, Layout, NetworkMode, Owner, Privileges, Share,
+    ContainerRequest, ContainerState, Supervisor, Layout, NetworkMode, Owner, Privileges, Share,
     Sharing,
 };
 use bramble_host::Sources;
@@ -51,7 +51,7 @@ pub(crate) struct Board {
     door: mpsc::Sender<tokio::io::DuplexStream>,
     /// Dials the node's blob source.
     pub(crate) blobs: Dial,
-    keeper: Child,
+    supervisor: Child,
     folder: TempDir,
 }
 
@@ -65,20 +65,20 @@ impl Board {
         let layout = Layout::new(folder.path().join("run"), folder.path().join("data"), cgroup);
         let mut command = Command::new(STAND_IN);
         command.arg("keep").args([layout.run_dir(), layout.data_dir(), layout.cgroup()]);
-        let keeper = command.spawn().expect("a supervisor");
+        let supervisor = command.spawn().expect("a supervisor");
         let images = store(folder.path().join("data/images"));
         let image = add_image(&images).await;
         let (door, incoming) = mpsc::channel(8);
         let blobs: Dial =
             Arc::new(|_| Box::pin(async { Err(std::io::ErrorKind::HostUnreachable.into()) }));
-        (Self { layout, images, image, door, blobs, keeper, folder }, Door { incoming })
+        (Self { layout, images, image, door, blobs, supervisor, folder }, Door { incoming })
     }
 
-    pub(crate) async fn connect(&self) -> Keeper {
+    pub(crate) async fn connect(&self) -> Supervisor {
         let begin = Instant::now();
         loop {
-            match Keeper::connect(&self.layout.socket()).await {
-                Ok(keeper) => return keeper,
+            match Supervisor::connect(&self.layout.socket()).await {
+                Ok(supervisor) => return supervisor,
                 Err(error) if begin.elapsed() > TIMEOUT => panic!("no supervisor: {error:?}"),
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
             }
@@ -87,7 +87,7 @@ impl Board {
 
     /// Starts an agent, as a new daemon would.
     pub(crate) async fn agent(&self) -> Agent {
-        let keeper = self.connect().await;
+        let supervisor = self.connect().await;
         let door = self.door.clone();
         let sessions: Dial = Arc::new(move |_| {
             let door = door.clone();
@@ -118,8 +118,8 @@ impl Board {
             links: ContainerLinks::new(self.layout.run_dir().join(LINKS)),
             names_devices: false,
         };
-        tokio::spawn(bramble_containers::attend(keeper.clone()));
-        Agent::start_in(config, surroundings, keeper, self.images.clone()).expect("an agent")
+        tokio::spawn(bramble_containers::attend(supervisor.clone()));
+        Agent::start_in(config, surroundings, supervisor, self.images.clone()).expect("an agent")
     }
 
     /// A task that runs a shell command.
@@ -167,7 +167,7 @@ impl Board {
     }
 
     /// Creates a sleeping standalone container without starting it.
-    pub(crate) async fn create_own(&self, keeper: &Keeper, number: u128) -> ContainerId {
+    pub(crate) async fn create_own(&self, supervisor: &Supervisor, number: u128) -> ContainerId {
         let id = ContainerId::from_random(number);
         let rootfs = self.images.mount(&id.to_string(), self.image).await.expect("mounts");
         let request = ContainerRequest {
@@ -188,15 +188,15 @@ impl Board {
             sharing: Sharing::default(),
             files: Vec::new(),
         };
-        keeper.create(request).await.expect("creates");
+        supervisor.create(request).await.expect("creates");
         id
     }
 
     /// Stops the supervisor and all containers, as a node shutdown does.
-    pub(crate) fn end_keeper(&mut self) {
-        let pid = Pid::from_raw(self.keeper.id().try_into().expect("a pid"));
+    pub(crate) fn end_supervisor(&mut self) {
+        let pid = Pid::from_raw(self.supervisor.id().try_into().expect("a pid"));
         kill(pid, Signal::SIGTERM).expect("a supervisor");
-        assert!(self.keeper.wait().expect("waits").success());
+        assert!(self.supervisor.wait().expect("waits").success());
     }
 
     /// The task mounts and bundles that remain on this node.
@@ -222,18 +222,18 @@ impl Board {
 
 impl Drop for Board {
     fn drop(&mut self) {
-        let pid = Pid::from_raw(self.keeper.id().try_into().expect("a pid"));
+        let pid = Pid::from_raw(self.supervisor.id().try_into().expect("a pid"));
         for _ in 0..2 {
             // The PID of a reaped process is no longer valid.
-            if self.keeper.try_wait().expect("waits").is_none() {
+            if self.supervisor.try_wait().expect("waits").is_none() {
                 let _ = kill(pid, Signal::SIGTERM);
             }
         }
         let begin = Instant::now();
-        while self.keeper.try_wait().expect("waits").is_none() {
+        while self.supervisor.try_wait().expect("waits").is_none() {
             if begin.elapsed() > TIMEOUT {
-                drop(self.keeper.kill());
-                drop(self.keeper.wait());
+                drop(self.supervisor.kill());
+                drop(self.supervisor.wait());
                 break;
             }
             std::thread::sleep(Duration::from_millis(5));
@@ -251,9 +251,9 @@ impl Drop for Board {
 }
 
 /// The PID of a task's container, if it is running.
-pub(crate) fn pid(keeper: &Keeper, number: u128) -> Option<u32> {
+pub(crate) fn pid(supervisor: &Supervisor, number: u128) -> Option<u32> {
     let id = TaskId::from_random(number);
-    keeper.list().into_iter().find(|status| status.id == id.into()).and_then(|status| match status
+    supervisor.list().into_iter().find(|status| status.id == id.into()).and_then(|status| match status
         .state
     {
         ContainerState::Running { pid, .. } => Some(pid),

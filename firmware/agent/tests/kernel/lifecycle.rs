@@ -53,9 +53,9 @@ async fn a_killed_container_is_reported_at_once() {
     let task = board.sleeper(1);
     leader.assign(std::slice::from_ref(&task)).await;
     leader.until(std::slice::from_ref(&task), TaskState::Running).await;
-    assert_eq!(leader.status(&task).pid, pid(agent.keeper(), 1));
+    assert_eq!(leader.status(&task).pid, pid(agent.supervisor(), 1));
     let begin = Instant::now();
-    kill_container(pid(agent.keeper(), 1).expect("it runs"));
+    kill_container(pid(agent.supervisor(), 1).expect("it runs"));
     leader.until(std::slice::from_ref(&task), TaskState::Failed).await;
     let took = begin.elapsed();
     println!("container killed -> reported: {took:?}");
@@ -67,7 +67,7 @@ async fn a_killed_container_is_reported_at_once() {
     leader.assign(&[task, replacement.clone()]).await;
     leader.until(&[replacement], TaskState::Running).await;
     println!("replacement assigned -> Running: {:?}", begin.elapsed());
-    assert_eq!(pid(agent.keeper(), 1), None);
+    assert_eq!(pid(agent.supervisor(), 1), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -119,7 +119,7 @@ async fn a_restarted_daemon_reattaches_to_its_containers() {
     let tasks: Vec<AssignedTask> = (1..=5).map(|number| board.sleeper(number)).collect();
     leader.assign(&tasks).await;
     leader.until(&tasks, TaskState::Running).await;
-    let pids: Vec<_> = (1..=5).map(|number| pid(first.keeper(), number)).collect();
+    let pids: Vec<_> = (1..=5).map(|number| pid(first.supervisor(), number)).collect();
     first.shut_down();
     drop((first, leader));
 
@@ -131,13 +131,13 @@ async fn a_restarted_daemon_reattaches_to_its_containers() {
     let containers = second.containers();
     assert_eq!(containers.len(), 5);
     assert!(containers.iter().all(|container| container.task.is_some()), "its assignment is known");
-    assert_eq!(pid(second.keeper(), 1), pids[0]);
+    assert_eq!(pid(second.supervisor(), 1), pids[0]);
 
     let mut leader = Leader::welcome_in(&mut door, 2).await;
     leader.assign(&tasks).await;
     leader.until(&tasks[..4], TaskState::Running).await;
     leader.until(&tasks[4..], TaskState::Failed).await;
-    let now: Vec<_> = (1..=4).map(|number| pid(second.keeper(), number)).collect();
+    let now: Vec<_> = (1..=4).map(|number| pid(second.supervisor(), number)).collect();
     assert_eq!(now, pids[..4], "nothing was started again");
 }
 
@@ -171,11 +171,11 @@ async fn a_restarted_daemon_does_not_start_rejected_tasks() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn standalone_containers_survive_an_empty_assignment() {
     let (board, mut door) = Board::start().await;
-    let keeper = board.connect().await;
-    let running = board.create_own(&keeper, 1).await;
-    let created = board.create_own(&keeper, 2).await;
-    keeper.start(running).await.expect("starts");
-    let before = keeper.list();
+    let supervisor = board.connect().await;
+    let running = board.create_own(&supervisor, 1).await;
+    let created = board.create_own(&supervisor, 2).await;
+    supervisor.start(running).await.expect("starts");
+    let before = supervisor.list();
 
     let agent = board.agent().await;
     let mut leader = session(&mut door).await;
@@ -186,15 +186,15 @@ async fn standalone_containers_survive_an_empty_assignment() {
     leader.until(std::slice::from_ref(&task), TaskState::Running).await;
     assert_eq!(agent.containers().len(), 1, "the others are not the agent's");
     leader.assign(&[]).await;
-    let mut containers = keeper.containers();
+    let mut containers = supervisor.containers();
     let is_gone = containers.wait_for(|all| !all.contains_key(&task.id.into()));
     tokio::time::timeout(TIMEOUT, is_gone).await.expect("in time").expect("a supervisor");
 
-    assert_eq!(keeper.list(), before);
-    assert_eq!(keeper.unstarted(), [(created, Owner::Board)]);
-    keeper.start(created).await.expect("its files were not removed");
+    assert_eq!(supervisor.list(), before);
+    assert_eq!(supervisor.unstarted(), [(created, Owner::Board)]);
+    supervisor.start(created).await.expect("its files were not removed");
     for id in [running, created] {
-        keeper.remove(id).await.expect("removes");
+        supervisor.remove(id).await.expect("removes");
         board.images.unmount(&id.to_string()).await.expect("unmounts");
     }
     board.assert_clean().await;
@@ -213,7 +213,7 @@ async fn node_shutdown_unmounts_task_root_file_systems() {
     drop(agent);
     let is_mounted = |board: &Board| board.leftovers().iter().any(|it| it.contains(" - overlay "));
     assert!(is_mounted(&board));
-    board.end_keeper();
+    board.end_supervisor();
     assert!(!is_mounted(&board), "{:?}", board.leftovers());
 }
 
@@ -225,14 +225,14 @@ async fn a_deposed_leaders_assignment_stops_nothing() {
     let task = board.sleeper(1);
     leader.assign(std::slice::from_ref(&task)).await;
     leader.until(std::slice::from_ref(&task), TaskState::Running).await;
-    let before = pid(agent.keeper(), 1);
+    let before = pid(agent.supervisor(), 1);
     agent.shut_down();
     drop((agent, leader));
     let agent = board.agent().await;
     let mut deposed = Leader::welcome_in(&mut door, 4).await;
     deposed.assign_as(1_000, &[]).await;
     tokio::time::sleep(Duration::from_millis(500)).await;
-    assert_eq!(pid(agent.keeper(), 1), before);
+    assert_eq!(pid(agent.supervisor(), 1), before);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -334,7 +334,7 @@ async fn a_new_daemon_derives_the_effective_spec_that_an_older_release_did_not_s
     let tasks = [board.sleeper(1)];
     leader.assign(&tasks).await;
     leader.until(&tasks, TaskState::Running).await;
-    let (layout, id) = (agent.keeper().layout().clone(), tasks[0].id.into());
+    let (layout, id) = (agent.supervisor().layout().clone(), tasks[0].id.into());
     let load = || bramble_workload::EffectiveSpec::load(&layout, id);
     let stored = load().expect("it is stored at creation");
     assert_eq!(stored.config.entrypoint, Some(vec!["/bin/sh".to_owned()]), "from the image");

@@ -26,16 +26,16 @@ async fn a_partitioned_node_stops_only_at_most_once_tasks() {
     leader.until(&tasks, TaskState::Running).await;
     // Heartbeats keep it alive far beyond the limit.
     tokio::time::sleep(CUT_OFF_AFTER * 2).await;
-    assert!(pid(agent.keeper(), 2).is_some());
+    assert!(pid(agent.supervisor(), 2).is_some());
     leader.answers.store(false, Ordering::SeqCst);
     let cut = Instant::now();
-    let mut containers = agent.keeper().containers();
-    let gone = containers.wait_for(|_| [2, 3].iter().all(|it| pid(agent.keeper(), *it).is_none()));
+    let mut containers = agent.supervisor().containers();
+    let gone = containers.wait_for(|_| [2, 3].iter().all(|it| pid(agent.supervisor(), *it).is_none()));
     tokio::time::timeout(DOWN_AFTER, gone).await.expect("before others may start").expect("open");
     let took = cut.elapsed();
     println!("cut off -> tasks that must not run twice ended: {took:?}");
     assert!(took >= CUT_OFF_AFTER - Duration::from_millis(250), "{took:?}");
-    assert!(pid(agent.keeper(), 1).is_some(), "the others keep running");
+    assert!(pid(agent.supervisor(), 1).is_some(), "the others keep running");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -47,7 +47,7 @@ async fn a_daemon_restart_is_not_a_partition() {
     leader.assign(&tasks).await;
     leader.until(&tasks, TaskState::Running).await;
     tokio::time::sleep(Duration::from_millis(500)).await;
-    let before = pid(agent.keeper(), 1);
+    let before = pid(agent.supervisor(), 1);
     agent.shut_down();
     drop((agent, leader));
     let agent = board.agent().await;
@@ -55,7 +55,7 @@ async fn a_daemon_restart_is_not_a_partition() {
     leader.assign_as(2, &tasks).await;
     leader.until(&tasks, TaskState::Running).await;
     tokio::time::sleep(CUT_OFF_AFTER * 2).await;
-    assert_eq!(pid(agent.keeper(), 1), before);
+    assert_eq!(pid(agent.supervisor(), 1), before);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -67,11 +67,11 @@ async fn at_most_once_tasks_stop_when_the_daemon_hangs() {
     leader.assign(&tasks).await;
     leader.until(&tasks, TaskState::Running).await;
     tokio::time::sleep(CUT_OFF_AFTER).await;
-    let keeper = agent.keeper().clone();
+    let supervisor = agent.supervisor().clone();
     // The agent stops completely, but the supervisor keeps running.
     agent.shut_down();
-    let mut containers = keeper.containers();
-    let gone = containers.wait_for(|_| pid(&keeper, 2).is_none());
+    let mut containers = supervisor.containers();
+    let gone = containers.wait_for(|_| pid(&supervisor, 2).is_none());
     tokio::time::timeout(DOWN_AFTER, gone).await.expect("before others may start").expect("open");
-    assert!(pid(&keeper, 1).is_some(), "the others keep running");
+    assert!(pid(&supervisor, 1).is_some(), "the others keep running");
 }

@@ -4,7 +4,7 @@ use std::{ffi::OsString, process::ExitCode};
 
 use bramble_containers::{
     Layout,
-    keeper::{self, KeeperOptions},
+    supervisor::{self, SupervisorOptions},
     oci,
 };
 
@@ -29,8 +29,8 @@ fn keep(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let mut next = || arguments.next().unwrap_or_default();
     let layout = Layout::new(next(), next(), next());
     let Ok(program) = std::env::current_exe() else { return ExitCode::FAILURE };
-    let options = KeeperOptions::new(layout, vec![program.into(), "idle".into()]);
-    match keeper::run(options) {
+    let options = SupervisorOptions::new(layout, vec![program.into(), "idle".into()]);
+    match supervisor::run(options) {
         Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("the keeper cannot begin: {error}: {:?}", std::error::Error::source(&error));

@@ -197,7 +197,7 @@ pub(super) async fn resize(
 ) -> Result<StatusCode, ApiError> {
     let run = Subject::find(&control, &name)?.running()?;
     let [rows, columns] = parameters.terminal_size()?;
-    let resized = control.engine.keeper().resize(run, rows, columns).await;
+    let resized = control.engine.supervisor().resize(run, rows, columns).await;
     resized.map_err(|error| {
         ControlError::Conflict(format!("cannot resize container {name}: {error}"))
     })?;

@@ -2,7 +2,7 @@
 
 use bramble_api_types::json::rfc3339;
 use bramble_cluster::ContainerId;
-use bramble_containers::{Checkup, Health, Probe};
+use bramble_containers::{HealthStatus, Health, Probe};
 use bramble_control::Control;
 use serde_json::{Value, json};
 
@@ -28,16 +28,16 @@ pub(super) const fn behind_status(health: Health) -> &'static str {
 
 /// The health of a running container.
 pub(super) fn of(control: &Control, id: ContainerId) -> Health {
-    let checkups = control.engine.keeper().checkups();
-    let health = checkups.borrow().get(&id).map(|checkup| checkup.health);
+    let health_statuses = control.engine.supervisor().health_statuses();
+    let health = health_statuses.borrow().get(&id).map(|health| health.health);
     health.unwrap_or_default()
 }
 
 /// `State.Health` of `docker inspect`; `None` without a health check.
 pub(super) fn details(control: &Control, id: ContainerId) -> Option<Value> {
-    let checkups = control.engine.keeper().checkups();
-    let checkup = checkups.borrow().get(&id).cloned()?;
-    let Checkup { health, failures, probes } = &*checkup;
+    let health_statuses = control.engine.supervisor().health_statuses();
+    let health_status = health_statuses.borrow().get(&id).cloned()?;
+    let HealthStatus { health, failures, probes } = &*health_status;
     let probe = |probe: &Probe| {
         json!({
             "Start": rfc3339(probe.started_at),

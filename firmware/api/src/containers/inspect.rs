@@ -36,7 +36,7 @@ pub(super) async fn inspect(
                 shown["HostConfig"]["IpcMode"] = json!("private");
             }
             if let Some(run) = subject.run() {
-                let bundle = control.engine.keeper().layout().bundle(run);
+                let bundle = control.engine.supervisor().layout().bundle(run);
                 shown["ResolvConfPath"] = json!(bundle.join("resolv.conf"));
                 shown["HostnamePath"] = json!(bundle.join("hostname"));
                 shown["HostsPath"] = json!(bundle.join("hosts"));

@@ -77,7 +77,7 @@ impl Listed {
         let Subject { config, host, state, .. } = subject;
         let has_exited = matches!(state.phase, Phase::Exited | Phase::Restarting);
         let since = if has_exited { state.finished_at } else { state.started_at };
-        let volumes = control.engine.keeper().layout().volumes();
+        let volumes = control.engine.supervisor().layout().volumes();
         let mode = if host.network_mode.is_empty() { "default" } else { &host.network_mode };
         let listed = Self {
             id: subject.id.clone(),

@@ -44,7 +44,7 @@ async fn the_list_shows_local_containers() {
 async fn the_status_includes_its_duration() {
     let control = World::new(1).control(1);
     let status = |container: LocalContainer, now| {
-        let subject = Subject::task(control.engine.keeper().layout(), container);
+        let subject = Subject::task(control.engine.supervisor().layout(), container);
         Listed::new(&control, &subject).to_json(Timestamp::from_millis(now))["Status"].clone()
     };
     assert_eq!(status(running(), 15_000), "Up 5 seconds");
@@ -64,7 +64,7 @@ async fn a_task_shows_its_effective_spec() {
         ..ImageConfig::default()
     };
     let spec = EffectiveSpec::default().with_image(image).unwrap();
-    let layout = control.engine.keeper().layout();
+    let layout = control.engine.supervisor().layout();
     for id in [running().status.id, ended().status.id] {
         std::fs::create_dir_all(layout.bundle(id)).unwrap();
         spec.save(layout, id).unwrap();

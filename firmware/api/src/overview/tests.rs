@@ -20,8 +20,8 @@ async fn the_overview_includes_all_nodes_and_their_sensor_readings() {
             "id": id.to_string(), "name": "web", "running": 1, "desired": 2,
         })
     );
-    let vitals = world.board(2).get("/bramble/vitals").await.json();
-    assert_eq!(vitals[node_id(1).to_string()]["temperature_celsius"], 48.3);
+    let readings = world.board(2).get("/bramble/vitals").await.json();
+    assert_eq!(readings[node_id(1).to_string()]["temperature_celsius"], 48.3);
     let state = world.board(2).get("/bramble/state").await.json();
     assert_eq!(state["tasks"][0]["ID"], task.to_string());
     assert_eq!(state["images"][0]["Holders"], json!([node_id(1).to_string()]));

@@ -1,14 +1,14 @@
 use std::collections::BTreeMap;
 
-use bramble_cluster::{ServiceId, Vitals};
+use bramble_cluster::{ServiceId, SensorReadings};
 use bramble_control::usage_history::{SAMPLES, ServiceSample, UsageHistory, UsageReport};
 
 use crate::fixture::{World, create, web};
 
 fn record(history: &UsageHistory, tick: u32, service: ServiceId, cpu_permille: u32) {
     let sample = ServiceSample { cpu_permille, memory_kibibytes: 1 };
-    let vitals = Vitals { cpu_permille, ..Vitals::default() };
-    history.record(tick, vitals, BTreeMap::from([(service, sample)]));
+    let readings = SensorReadings { cpu_permille, ..SensorReadings::default() };
+    history.record(tick, readings, BTreeMap::from([(service, sample)]));
 }
 
 fn newest_cpu(report: &UsageReport) -> Vec<Option<f64>> {
@@ -71,7 +71,7 @@ fn usage_history_is_bounded_in_time_and_services() {
         report.series["cpu_percent"].iter().any(Option::is_some)
     };
     assert_eq!([1, 144, 145, 400].map(is_kept), [false, false, true, true]);
-    history.record(760, Vitals::default(), BTreeMap::new());
+    history.record(760, SensorReadings::default(), BTreeMap::new());
     assert!(!is_kept(400));
 }
 

@@ -20,7 +20,7 @@ use bramble_cluster::{
     settings::MQTT_OVERRIDE_LABEL,
 };
 use bramble_config::Config;
-use bramble_containers::Keeper;
+use bramble_containers::Supervisor;
 use bramble_control::{
     Control, cluster::Cluster, exec::record::Execs, live_view::viewers::Live,
     operating_system::Power, password::PasswordVerifier,
@@ -76,7 +76,7 @@ pub(crate) enum End {
 
 /// The components of a running node.
 struct Parts {
-    keeper: Keeper,
+    supervisor: Supervisor,
     engine: Engine,
     links: ContainerLinks,
     images: ImageStore,
@@ -107,8 +107,8 @@ pub(crate) async fn run(
     let start = async || start(daemon, &config, report.as_ref(), &warnings, raft).await;
     let parts = corruption::start(&daemon.data_dir, daemon.recover, &warnings, start).await?;
     let was_member = parts.peering.membership().borrow().member().is_some();
-    let keeper = parts.keeper.clone();
-    tasks.spawn(async { Ok(bramble_containers::attend(keeper).await?) });
+    let supervisor = parts.supervisor.clone();
+    tasks.spawn(async { Ok(bramble_containers::attend(supervisor).await?) });
     let (requests, discovers) =
         start_discovery(daemon, &config, &parts, network.clone(), &mut tasks)?;
     let trial = trial::record_start(&parts.os).await;
@@ -226,9 +226,9 @@ async fn start(
     if daemon.appliance {
         bramble_node::time_zone::restore(&daemon.data_dir);
     }
-    let keeper = Keeper::connect(&daemon.layout().socket()).await?;
+    let supervisor = Supervisor::connect(&daemon.layout().socket()).await?;
     if leave::is_in_progress(&daemon.data_dir) {
-        leave::stop_tasks(&keeper).await;
+        leave::stop_tasks(&supervisor).await;
         let layout = daemon.layout();
         bramble_threads::blocking(move || mirror::detach_all(&layout)).await;
     }
@@ -267,12 +267,12 @@ async fn start(
     let look_around = look_around(&peering, &agent);
     let networks = Networks::open(&daemon.data_dir, &daemon.run_dir, &links, look_around);
     let networks = networks.context("failed to load this node's networks")?;
-    let own = EngineOptions { keeper: keeper.clone(), images: images.clone(), networks };
+    let own = EngineOptions { supervisor: supervisor.clone(), images: images.clone(), networks };
     let engine = bramble_threads::spawn_blocking(|| Engine::open(own)).await??;
     let os = LocalOs::new(&daemon.data_dir, &daemon.run_dir, report, peering.clone())
         .with_host_config(daemon.config.as_deref().filter(|_| !daemon.appliance));
     let warnings = warnings.clone();
-    Ok(Parts { keeper, engine, links, images, peering, manager, agent, restart, warnings, os })
+    Ok(Parts { supervisor, engine, links, images, peering, manager, agent, restart, warnings, os })
 }
 
 /// Provides the addresses and ports that local networks must not conflict with.
@@ -311,8 +311,8 @@ async fn run_agent(daemon: &Daemon, parts: &Parts) -> Result<End> {
     };
     let manager = parts.manager.clone();
     let own_session = Arc::new(move || Ok(Box::new(manager.session()?) as BoxedStream));
-    let (keeper, images) = (parts.keeper.clone(), parts.images.clone());
-    let agent = Agent::start(config, &parts.peering, own_session, keeper, images)
+    let (supervisor, images) = (parts.supervisor.clone(), parts.images.clone());
+    let agent = Agent::start(config, &parts.peering, own_session, supervisor, images)
         .context("failed to start the agent")?;
     parts.agent.set(agent.clone());
     tokio::select! {
@@ -372,7 +372,7 @@ fn membership(
         data_dir: daemon.data_dir.clone(),
         peering: parts.peering.clone(),
         manager: parts.manager.clone(),
-        keeper: parts.keeper.clone(),
+        supervisor: parts.supervisor.clone(),
         agent: parts.agent.clone(),
         discovers,
         requests,
@@ -388,7 +388,7 @@ async fn control(
     daemon: &Daemon,
     config: &Config,
     report: Option<&Report>,
-    Parts { keeper, engine, images, peering, manager, agent, warnings, os, .. }: &Parts,
+    Parts { supervisor, engine, images, peering, manager, agent, warnings, os, .. }: &Parts,
     membership: NodeMembership,
 ) -> Arc<Control> {
     let node = Arc::new(ThisNode {
@@ -396,24 +396,24 @@ async fn control(
         config: config.clone(),
         report: report.cloned(),
         warnings: warnings.clone(),
-        keeper: keeper.clone(),
+        supervisor: supervisor.clone(),
         peering: peering.clone(),
         agent: agent.clone(),
     });
     let dials = [peering.dial(Protocol::Api), peering.dial(Protocol::Blob)];
     let leader = manager.clone();
-    let vitals = move || leader.vitals();
+    let readings = move || leader.sensor_readings();
     let tokens = |cluster: &bramble_cluster::Cluster| {
         let tokens = bramble_peering::JoinTokens::of(cluster);
         JoinTokens { worker: tokens.worker.to_string(), manager: tokens.manager.to_string() }
     };
     let boot_disk = report.and_then(|report| report.disk.as_ref()?.file_name()?.to_str());
     let own = (peering.node_id(), peering.description().hostname);
-    let disks = disks::Disks::new(keeper.clone(), own, boot_disk.map(str::to_owned));
+    let disks = disks::Disks::new(supervisor.clone(), own, boot_disk.map(str::to_owned));
     let builder = Builder::new(engine.clone());
     builder.clean().await;
     Arc::new(Control {
-        cluster: Cluster::new(manager, dials, Arc::new(vitals), Arc::new(tokens)),
+        cluster: Cluster::new(manager, dials, Arc::new(readings), Arc::new(tokens)),
         containers: node.clone(),
         node,
         builder,
@@ -424,7 +424,7 @@ async fn control(
         system: Arc::new(os.clone()),
         passwords: PasswordVerifier::default(),
         live: Live::default(),
-        backups: BackupState::open(keeper.layout().data_dir()),
+        backups: BackupState::open(supervisor.layout().data_dir()),
         mirrors: mirror::Mirrors::default(),
         disks,
         usage: Default::default(),

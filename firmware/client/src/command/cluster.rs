@@ -265,11 +265,11 @@ fn nodes(overview: &ClusterOverview) -> Table {
         ("TEMPERATURE", "Temperature"),
     ]);
     for node in &overview.nodes {
-        let vitals = node.vitals.as_ref();
+        let readings = node.sensor_readings.as_ref();
         let number = |value: Option<f64>, unit: &str| {
             value.map_or_else(|| "-".to_owned(), |value| format!("{value:.1}{unit}"))
         };
-        let memory = vitals.map(|it| {
+        let memory = readings.map(|it| {
             format!(
                 "{} / {}",
                 binary_size(it.memory_used_bytes),
@@ -283,9 +283,9 @@ fn nodes(overview: &ClusterOverview) -> Table {
             ("Role", capitalized(&node.role)),
             ("Availability", capitalized(&node.availability)),
             ("Tasks", node.tasks_running.to_string()),
-            ("Cpu", number(vitals.map(|it| it.cpu_percent), "%")),
+            ("Cpu", number(readings.map(|it| it.cpu_percent), "%")),
             ("Memory", memory.unwrap_or_else(|| "-".to_owned())),
-            ("Temperature", number(vitals.and_then(|it| it.temperature_celsius), " °C")),
+            ("Temperature", number(readings.and_then(|it| it.temperature_celsius), " °C")),
         ]);
     }
     table

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, io, path::PathBuf};
 use bramble_cluster::{ContainerId, Digest, Labels};
 use bramble_threads::blocking;
 
-use super::{Keeper, mounted::Mounted};
+use super::{Supervisor, mounted::Mounted};
 use crate::volumes::{self, DeliveryStatus, NewVolume, VolumeError, delivery::Record};
 
 /// A content image and its target volume.
@@ -23,7 +23,7 @@ pub struct Delivery {
     pub image: Digest,
 }
 
-impl Keeper {
+impl Supervisor {
     /// Merges the image's files, if `content` provides their path, and returns the volume's status.
     ///
     /// # Errors

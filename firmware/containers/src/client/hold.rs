@@ -21,7 +21,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{CallError, Keeper, Shared, mounted::Mounted};
+use super::{CallError, Supervisor, Shared, mounted::Mounted};
 use crate::{
     Layout, Owner, VolumeError,
     cgroups::Hierarchies,
@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// The timeout for acquiring a lock, including the wait for starting containers.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for freezing a cgroup. A process blocked on disk I/O freezes only once that
 /// completes.
 const STANDSTILL: Duration = Duration::from_secs(10);
@@ -166,7 +166,7 @@ pub struct VisitedVolume {
     visitor: ContainerId,
 }
 
-impl Keeper {
+impl Supervisor {
     /// Locks and mounts an existing volume.
     ///
     /// # Errors
@@ -234,7 +234,7 @@ impl Keeper {
     }
 
     pub(super) async fn take_volume(&self, name: &str) -> Result<(), HoldError> {
-        let taken = timeout(PATIENCE, self.shared.holds.take(name)).await;
+        let taken = timeout(TIMEOUT, self.shared.holds.take(name)).await;
         taken.map_err(|_| HoldError::Busy { name: name.to_owned() })
     }
 
@@ -291,8 +291,8 @@ impl HeldVolume {
 
     /// The containers that run and use the volume.
     pub async fn users(&self) -> Vec<ContainerId> {
-        let keeper = Keeper { shared: Arc::clone(&self.shared) };
-        keeper.volume_users(&self.name, self.directory.clone()).await
+        let supervisor = Supervisor { shared: Arc::clone(&self.shared) };
+        supervisor.volume_users(&self.name, self.directory.clone()).await
     }
 
     /// The host paths that the volume's running containers mount.
@@ -330,22 +330,22 @@ impl HeldVolume {
     /// # Errors
     /// If a container does not freeze.
     pub async fn pause_users_except(&mut self, running: &[ContainerId]) -> Result<(), CallError> {
-        let keeper = Keeper { shared: Arc::clone(&self.shared) };
+        let supervisor = Supervisor { shared: Arc::clone(&self.shared) };
         for id in self.users().await {
             {
                 let mut pauses = self.shared.holds.pauses();
-                let is_paused_by_user = !pauses.contains_key(&id) && keeper.is_paused(id);
+                let is_paused_by_user = !pauses.contains_key(&id) && supervisor.is_paused(id);
                 if is_paused_by_user || running.contains(&id) || self.paused.contains(&id) {
                     continue;
                 }
                 *pauses.entry(id).or_default() += 1;
             }
             self.paused.push(id);
-            let mark = marks(keeper.layout()).join(id.to_string());
+            let mark = marks(supervisor.layout()).join(id.to_string());
             let written =
-                fs::create_dir_all(marks(keeper.layout())).and_then(|()| fs::write(&mark, ""));
+                fs::create_dir_all(marks(supervisor.layout())).and_then(|()| fs::write(&mark, ""));
             written.map_err(|source| CallError::File { path: mark, source })?;
-            if let Err(error) = stand_still(&keeper, id).await
+            if let Err(error) = stand_still(&supervisor, id).await
                 && self.users().await.contains(&id)
             {
                 return Err(error);
@@ -392,8 +392,8 @@ fn resolve(directory: &Path) -> PathBuf {
     MountTable::read().unwrap_or_default().resolve(directory)
 }
 
-async fn stand_still(keeper: &Keeper, id: ContainerId) -> Result<(), CallError> {
-    let cgroup = keeper.layout().container_cgroup(id);
+async fn stand_still(supervisor: &Supervisor, id: ContainerId) -> Result<(), CallError> {
+    let cgroup = supervisor.layout().container_cgroup(id);
     let began = Instant::now();
     let all = Hierarchies::find();
     let all = all.map_err(|source| CallError::File { path: cgroup.clone(), source })?;
@@ -442,9 +442,9 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let layout = Layout::new(base.path().join("run"), base.path(), "/");
         volumes::create(&layout.volumes(), "db", &Default::default()).unwrap();
-        let keeper = Keeper::absent(layout);
-        let held = keeper.hold_volume("db").await.unwrap();
-        let holds = &keeper.shared.holds;
+        let supervisor = Supervisor::absent(layout);
+        let held = supervisor.hold_volume("db").await.unwrap();
+        let holds = &supervisor.shared.holds;
         drop(holds.pass(|| set("other")).await.unwrap());
         let waiting = holds.pass(|| set("db"));
         let mut waiting = std::pin::pin!(waiting);
@@ -456,6 +456,6 @@ mod tests {
         );
         drop(held);
         drop(waiting.await.unwrap());
-        keeper.hold_volume("db").await.unwrap();
+        supervisor.hold_volume("db").await.unwrap();
     }
 }

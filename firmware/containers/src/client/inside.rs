@@ -4,13 +4,13 @@ use std::{collections::BTreeMap, io, path::PathBuf};
 
 use bramble_cluster::ContainerId;
 
-use super::Keeper;
+use super::Supervisor;
 use crate::{
     ContainerRoot, ContainerState, Counters, Layout, Process, Usage, processes, root,
     runtime_spec::RuntimeSpec, usage,
 };
 
-impl Keeper {
+impl Supervisor {
     /// A container's root directory including its volumes, whether or not it is running.
     pub async fn root(&self, id: impl Into<ContainerId>) -> io::Result<ContainerRoot> {
         let id = id.into();

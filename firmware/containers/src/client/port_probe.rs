@@ -13,13 +13,13 @@ use std::{
 use bramble_cluster::{ContainerId, operation::Check};
 use nix::sched::{CloneFlags, setns};
 
-use super::Keeper;
+use super::Supervisor;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How much of a response is read, so that the server sees no broken connection.
 const RESPONSE_BYTES: u64 = 64 << 10;
 
-impl Keeper {
+impl Supervisor {
     /// The network checks that a container passes; `None` unless it runs. Each port has the host name
     /// for an HTTP request, or an empty one if it only has to listen.
     pub async fn probe_ports(

@@ -4,10 +4,10 @@ use std::{fs::File, io, path::PathBuf, sync::Arc};
 
 use bramble_cluster::{Labels, Timestamp};
 
-use super::{Keeper, Shared, hold::HeldVolume, hold::HoldError};
+use super::{Supervisor, Shared, hold::HeldVolume, hold::HoldError};
 use crate::{VolumeError, VolumeIdentity, volumes, volumes::About, volumes::relocation};
 
-impl Keeper {
+impl Supervisor {
     /// Allows containers to mount a migrated volume again, because the cluster expects it here.
     pub fn confirm_volume(&self, name: &str) {
         self.shared.holds.has_come(name);
@@ -134,22 +134,22 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let layout = Layout::new(base.path().join("run"), base.path(), "/");
         volumes::create(&layout.volumes(), "db", &About::default()).unwrap();
-        let keeper = Keeper::absent(layout.clone());
-        let held = keeper.hold_volume("db").await.unwrap();
+        let supervisor = Supervisor::absent(layout.clone());
+        let held = supervisor.hold_volume("db").await.unwrap();
 
-        let pass = keeper.shared.holds.pass(|| vec![Mounted::volume("db")]);
+        let pass = supervisor.shared.holds.pass(|| vec![Mounted::volume("db")]);
         let gone = async { held.go().unwrap() };
         let (refused, ()) = tokio::join!(pass, gone);
         assert!(matches!(refused, Err(VolumeError::Gone { .. })));
         assert!(!layout.volumes().join("db").exists());
 
-        let arriving = keeper.begin_migration("db").await.unwrap().unwrap();
+        let arriving = supervisor.begin_migration("db").await.unwrap().unwrap();
         let (home, folder) = arriving.place();
         fs::write(home.join(folder).join("row"), "one").unwrap();
         arriving.finish(Labels::new(), Labels::new(), Timestamp::default()).unwrap();
-        let held = keeper.hold_volume("db").await.unwrap();
+        let held = supervisor.hold_volume("db").await.unwrap();
         assert_eq!(fs::read_to_string(held.path().join("row")).unwrap(), "one");
         drop(held);
-        assert!(keeper.remove_arrival("db").unwrap(), "the volume is unused");
+        assert!(supervisor.remove_arrival("db").unwrap(), "the volume is unused");
     }
 }

@@ -19,7 +19,7 @@ use tokio::{
 
 use super::Containers;
 use crate::{
-    ContainerStatus, ExecId, KeeperEvent, Refusal,
+    ContainerStatus, ExecId, SupervisorEvent, Refusal,
     packet::send,
     protocol::{Answer, Call, MESSAGE_BYTES, Message, Request},
 };
@@ -72,7 +72,7 @@ pub(super) struct Reader {
     pub(super) stream: Stream,
     pub(super) waiting: Arc<Mutex<Waiting>>,
     pub(super) containers: watch::Sender<Containers>,
-    pub(super) events: broadcast::Sender<KeeperEvent>,
+    pub(super) events: broadcast::Sender<SupervisorEvent>,
 }
 
 impl Reader {
@@ -106,15 +106,15 @@ impl Reader {
         waiting.execs.clear();
     }
 
-    fn take(&self, event: KeeperEvent) {
+    fn take(&self, event: SupervisorEvent) {
         match &event {
-            KeeperEvent::Container(status) => self.change(|all| {
+            SupervisorEvent::Container(status) => self.change(|all| {
                 all.insert(status.id, ContainerStatus::clone(status));
             }),
-            KeeperEvent::Removed { id } => self.change(|all| {
+            SupervisorEvent::Removed { id } => self.change(|all| {
                 all.remove(id);
             }),
-            KeeperEvent::ExecExited { exec, code } => {
+            SupervisorEvent::ExecExited { exec, code } => {
                 if let Some(waiter) = self.waiting().execs.remove(exec) {
                     let _ = waiter.send(*code);
                 }

@@ -8,7 +8,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{CallError, ExecIo, ExecRequest, Keeper, Probe, keeper::clock::now};
+use crate::{CallError, ExecIo, ExecRequest, Supervisor, Probe, supervisor::clock::now};
 
 /// How much of a check's output is kept, as in Docker.
 const OUTPUT_BYTES: usize = 4_096;
@@ -27,13 +27,13 @@ pub(super) fn command(test: &Healthcheck) -> Option<Vec<String>> {
 }
 
 pub(super) async fn run(
-    keeper: &Keeper,
+    supervisor: &Supervisor,
     id: ContainerId,
     command: Vec<String>,
     limit: Duration,
 ) -> Probe {
     let started_at = now();
-    let (exit_code, output) = match test(keeper, id, command, limit).await {
+    let (exit_code, output) = match test(supervisor, id, command, limit).await {
         Ok(result) => result,
         Err(error) => (NO_EXIT_CODE, error.to_string()),
     };
@@ -41,7 +41,7 @@ pub(super) async fn run(
 }
 
 async fn test(
-    keeper: &Keeper,
+    supervisor: &Supervisor,
     id: ContainerId,
     command: Vec<String>,
     limit: Duration,
@@ -51,7 +51,7 @@ async fn test(
         piped.map_err(|source| CallError::File { path: "a pipe".into(), source })?;
     drop(input);
     let request = ExecRequest { command, ..ExecRequest::default() };
-    let running = keeper.exec(id, request, io).await?;
+    let running = supervisor.exec(id, request, io).await?;
     let exec = running.id;
     let mut output = Vec::new();
     // Drain excess output too, so that the process never blocks on a full pipe.
@@ -66,7 +66,7 @@ async fn test(
     match ended {
         Ok(code) => Ok((code?, output)),
         Err(_) => {
-            keeper.signal_exec(exec, nix::libc::SIGKILL).await?;
+            supervisor.signal_exec(exec, nix::libc::SIGKILL).await?;
             Ok((NO_EXIT_CODE, format!("Health check exceeded timeout ({limit:?}): {output}")))
         }
     }

@@ -33,7 +33,7 @@ use super::{
     program::{self, Guards, capabilities},
     report_created, rights, terminal,
 };
-use crate::{cgroups::Entrance, protocol::HelperReport, runtime_spec::ExecSpec};
+use crate::{cgroups::JoinMethod, protocol::HelperReport, runtime_spec::ExecSpec};
 
 /// The parameters of an exec.
 struct Order<'a> {
@@ -43,7 +43,7 @@ struct Order<'a> {
     has_terminal: bool,
     /// A pidfd of the container's PID 1, because a PID could be reused.
     first: &'a OwnedFd,
-    entrance: Entrance,
+    join_method: JoinMethod,
 }
 
 /// Starts the exec, and removes the description that the daemon wrote.
@@ -64,7 +64,7 @@ pub(super) fn run(
         streams: &arguments.streams,
         has_terminal,
         first,
-        entrance: Entrance::open(&cgroup, first)
+        join_method: JoinMethod::open(&cgroup, first)
             .map_err(|error| format!("{}: {}", cgroup.display(), chain(error)))?,
     };
     if let Some(adjustment) = order.process.oom_score_adj() {
@@ -74,7 +74,7 @@ pub(super) fn run(
     // This affects only children cloned afterwards.
     setns(first, CloneFlags::CLONE_NEWPID).map_err(entering)?;
     let (mut reasons, failure) = io::pipe().map_err(chain)?;
-    let Some(pid) = clone(&order.entrance).map_err(entering)? else {
+    let Some(pid) = clone(&order.join_method).map_err(entering)? else {
         let Err(reason) = order.carry_out(failure.as_raw_fd());
         drop((&failure).write_all(reason.as_bytes()));
         // SAFETY: exits the clone without running the parent's exit handlers.
@@ -92,7 +92,7 @@ impl Order<'_> {
     /// Sets up the new process and executes the program. `failure` stays open until then.
     fn carry_out(&self, failure: RawFd) -> Result<Infallible, String> {
         let process = &self.process;
-        self.entrance.enter().map_err(|error| format!("cgroup: {error}"))?;
+        self.join_method.enter().map_err(|error| format!("cgroup: {error}"))?;
         let shared = CloneFlags::CLONE_NEWNS
             | CloneFlags::CLONE_NEWNET
             | CloneFlags::CLONE_NEWIPC
@@ -142,13 +142,13 @@ fn misplaced(folder: &Path, error: Errno) -> String {
 }
 
 /// Clones this process as its sibling. Returns `None` in the clone.
-fn clone(entrance: &Entrance) -> nix::Result<Option<Pid>> {
+fn clone(join_method: &JoinMethod) -> nix::Result<Option<Pid>> {
     /// `CLONE_INTO_CGROUP`.
     const INTO_CGROUP: u64 = 1 << 33;
     // SAFETY: all zeros is a valid value of this plain C struct, and sets no options.
     let mut arguments: libc::clone_args = unsafe { std::mem::zeroed() };
     arguments.flags = libc::CLONE_PARENT.unsigned_abs().into();
-    if let Some(cgroup) = entrance.folder() {
+    if let Some(cgroup) = join_method.folder() {
         arguments.flags |= INTO_CGROUP;
         arguments.cgroup = u64::from(cgroup.as_raw_fd().unsigned_abs());
     }

@@ -6,7 +6,7 @@ use bramble_cluster::{Labels, Timestamp};
 use bramble_durable::if_exists;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::keeper::clock::now;
+use crate::supervisor::clock::now;
 
 const FILE: &str = "volume.json";
 const LOST: &str = "the volume's labels and driver options are lost; if it had options, remove it \

@@ -10,19 +10,19 @@ use crate::board::{Board, ended, run};
 #[tokio::test]
 async fn an_attachment_forwards_every_byte_both_ways() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let mut request = board.shell(1, "cat; echo end >&2");
     request.spec.has_open_stdin = true;
     let id = request.id;
     // Attach before the start, so that no output is missed.
-    let mut attachment = keeper.attach(id).await.unwrap();
-    keeper.create(request).await.unwrap();
-    keeper.start(id).await.unwrap();
+    let mut attachment = supervisor.attach(id).await.unwrap();
+    supervisor.create(request).await.unwrap();
+    supervisor.start(id).await.unwrap();
     let Some(Attached::Input(mut input)) = attachment.next().await.unwrap() else {
         panic!("stdin must be the first item");
     };
     let text = b"0123456789\n".repeat(100_000);
-    let (typed, typist) = (text.clone(), keeper.clone());
+    let (typed, typist) = (text.clone(), supervisor.clone());
     let typing = tokio::spawn(async move {
         input.write_all(&typed).await.unwrap();
         drop(input);
@@ -40,27 +40,27 @@ async fn an_attachment_forwards_every_byte_both_ways() {
     }
     assert!(output == text, "{} of {} bytes came back", output.len(), text.len());
     assert_eq!(errors, b"end\n");
-    assert_eq!(ended(&keeper, id).await.code, 0);
+    assert_eq!(ended(&supervisor, id).await.code, 0);
     assert!(
-        keeper.attach(id).await.unwrap().next().await.unwrap().is_none(),
+        supervisor.attach(id).await.unwrap().next().await.unwrap().is_none(),
         "the container has exited"
     );
-    keeper.remove(id).await.unwrap();
+    supervisor.remove(id).await.unwrap();
     board.assert_clean().await;
 }
 
 #[tokio::test]
 async fn a_log_can_span_several_runs() {
     let board = Board::start();
-    let keeper = board.connect().await;
-    let folder = keeper.layout().lasting_log("one");
+    let supervisor = board.connect().await;
+    let folder = supervisor.layout().lasting_log("one");
     std::fs::create_dir_all(folder.parent().unwrap()).unwrap();
     for number in [1, 2] {
         let mut request = board.shell(number, &format!("echo run {number}"));
         request.log = Some(folder.clone());
         let id = request.id;
-        run(&keeper, request).await;
-        keeper.remove(id).await.unwrap();
+        run(&supervisor, request).await;
+        supervisor.remove(id).await.unwrap();
     }
     // A follower must not stop at the end marker of the first run.
     let query = LogQuery { follow: true, ..LogQuery::default() };

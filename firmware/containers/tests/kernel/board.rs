@@ -13,7 +13,7 @@ use std::{
 
 use bramble_cluster::{ContainerId, ContainerSpec, ResourceLimits};
 use bramble_containers::{
-    ContainerExit, ContainerRequest, ContainerState, ExecIo, ExecRequest, Keeper, Layout, LogQuery,
+    ContainerExit, ContainerRequest, ContainerState, ExecIo, ExecRequest, Supervisor, Layout, LogQuery,
     NetworkMode, Owner, Privileges, Share, Sharing,
 };
 use nix::{
@@ -24,7 +24,7 @@ use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 
 /// The timeout for any step of a test.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 const STAND_IN: &str = env!("CARGO_BIN_EXE_bramble-stand-in");
 
 static BOARDS: AtomicU32 = AtomicU32::new(0);
@@ -33,7 +33,7 @@ static BOARDS: AtomicU32 = AtomicU32::new(0);
 #[derive(Debug)]
 pub(crate) struct Board {
     pub(crate) layout: Layout,
-    pub(crate) keeper: Child,
+    pub(crate) supervisor: Child,
     folder: TempDir,
 }
 
@@ -53,9 +53,9 @@ impl Board {
     }
 
     /// The same, with the given heartbeat timeout.
-    pub(crate) fn start_as_watched_daemon(patience_seconds: u32) -> Self {
+    pub(crate) fn start_as_watched_daemon(timeout_seconds: u32) -> Self {
         let mut program = Command::new(STAND_IN);
-        program.env("PATIENCE_SECONDS", patience_seconds.to_string());
+        program.env("PATIENCE_SECONDS", timeout_seconds.to_string());
         Self::start_daemon_of(program, 1, 100_000)
     }
 
@@ -98,8 +98,8 @@ impl Board {
         let cgroup = format!("/bramble-test/{}-{number}", std::process::id());
         let layout = Layout::new(folder.path().join("run"), folder.path().join("data"), cgroup);
         make_rootfs(&folder.path().join("rootfs"));
-        let keeper = Self::spawn(program, &layout, &daemon(&layout, folder.path()));
-        Self { layout, keeper, folder }
+        let supervisor = Self::spawn(program, &layout, &daemon(&layout, folder.path()));
+        Self { layout, supervisor, folder }
     }
 
     fn spawn(mut command: Command, layout: &Layout, daemon: &[OsString]) -> Child {
@@ -109,19 +109,19 @@ impl Board {
 
     /// Starts a new supervisor on the previous one's state.
     pub(crate) fn restart(&mut self) {
-        self.keeper = self.spawn_again();
+        self.supervisor = self.spawn_again();
     }
 
     pub(crate) fn spawn_again(&self) -> Child {
         Self::spawn(Command::new(STAND_IN), &self.layout, &["idle".into()])
     }
 
-    pub(crate) async fn connect(&self) -> Keeper {
+    pub(crate) async fn connect(&self) -> Supervisor {
         let begin = Instant::now();
         loop {
-            match Keeper::connect(&self.layout.socket()).await {
-                Ok(keeper) => return keeper,
-                Err(error) if begin.elapsed() > PATIENCE => {
+            match Supervisor::connect(&self.layout.socket()).await {
+                Ok(supervisor) => return supervisor,
+                Err(error) if begin.elapsed() > TIMEOUT => {
                     panic!("failed to connect to the supervisor: {error:?}")
                 }
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
@@ -170,7 +170,7 @@ impl Board {
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
         let folder = self.folder.path().to_str().unwrap();
         found.extend(mounts.lines().filter(|line| line.contains(folder)).map(str::to_owned));
-        for child in children_of(self.keeper.id()) {
+        for child in children_of(self.supervisor.id()) {
             let name = fs::read_to_string(format!("/proc/{child}/cmdline")).unwrap_or_default();
             if !name.contains("idle") {
                 found.push(format!("process {child} {name}"));
@@ -191,21 +191,21 @@ impl Board {
         assert_eq!(self.leftovers(), Vec::<String>::new());
     }
 
-    pub(crate) fn signal_keeper(&self, signal: Signal) {
-        kill(Pid::from_raw(self.keeper.id().try_into().unwrap()), signal).unwrap();
+    pub(crate) fn signal_supervisor(&self, signal: Signal) {
+        kill(Pid::from_raw(self.supervisor.id().try_into().unwrap()), signal).unwrap();
     }
 }
 
 impl Drop for Board {
     fn drop(&mut self) {
-        if self.keeper.try_wait().unwrap().is_none() {
-            self.signal_keeper(Signal::SIGTERM);
-            self.signal_keeper(Signal::SIGTERM);
+        if self.supervisor.try_wait().unwrap().is_none() {
+            self.signal_supervisor(Signal::SIGTERM);
+            self.signal_supervisor(Signal::SIGTERM);
             let begin = Instant::now();
-            while self.keeper.try_wait().unwrap().is_none() {
-                if begin.elapsed() > PATIENCE {
-                    drop(self.keeper.kill());
-                    drop(self.keeper.wait());
+            while self.supervisor.try_wait().unwrap().is_none() {
+                if begin.elapsed() > TIMEOUT {
+                    drop(self.supervisor.kill());
+                    drop(self.supervisor.wait());
                     return;
                 }
                 std::thread::sleep(Duration::from_millis(5));
@@ -243,20 +243,20 @@ fn make_rootfs(rootfs: &Path) {
 }
 
 /// Creates and starts a container, and waits for its exit.
-pub(crate) async fn run(keeper: &Keeper, request: ContainerRequest) -> ContainerExit {
+pub(crate) async fn run(supervisor: &Supervisor, request: ContainerRequest) -> ContainerExit {
     let id = request.id;
-    keeper.create(request).await.unwrap();
-    keeper.start(id).await.unwrap();
-    ended(keeper, id).await
+    supervisor.create(request).await.unwrap();
+    supervisor.start(id).await.unwrap();
+    ended(supervisor, id).await
 }
 
 /// Waits until a container has exited.
-pub(crate) async fn ended(keeper: &Keeper, id: ContainerId) -> ContainerExit {
-    let mut containers = keeper.containers();
+pub(crate) async fn ended(supervisor: &Supervisor, id: ContainerId) -> ContainerExit {
+    let mut containers = supervisor.containers();
     let wait = containers.wait_for(|all| {
         all.get(&id).is_some_and(|status| matches!(status.state, ContainerState::Exited(_)))
     });
-    let all = tokio::time::timeout(PATIENCE, wait)
+    let all = tokio::time::timeout(TIMEOUT, wait)
         .await
         .expect("timed out waiting for the exit")
         .unwrap();
@@ -267,8 +267,8 @@ pub(crate) async fn ended(keeper: &Keeper, id: ContainerId) -> ContainerExit {
 }
 
 /// A container's log of both streams, one entry per line.
-pub(crate) async fn log(keeper: &Keeper, id: ContainerId) -> String {
-    let mut reader = keeper.logs(id, LogQuery::default()).unwrap();
+pub(crate) async fn log(supervisor: &Supervisor, id: ContainerId) -> String {
+    let mut reader = supervisor.logs(id, LogQuery::default()).unwrap();
     let mut text = String::new();
     while let Some(entry) = reader.next().await.unwrap() {
         text.push_str(&String::from_utf8_lossy(&entry.line));
@@ -278,19 +278,19 @@ pub(crate) async fn log(keeper: &Keeper, id: ContainerId) -> String {
 }
 
 /// Runs a container to completion and returns its exit code and log.
-pub(crate) async fn output(keeper: &Keeper, request: ContainerRequest) -> (i32, String) {
+pub(crate) async fn output(supervisor: &Supervisor, request: ContainerRequest) -> (i32, String) {
     let id = request.id;
-    let exit = run(keeper, request).await;
-    (exit.code, log(keeper, id).await)
+    let exit = run(supervisor, request).await;
+    (exit.code, log(supervisor, id).await)
 }
 
 /// Runs a shell command in a container and returns its exit code and output.
-pub(crate) async fn exec(keeper: &Keeper, id: ContainerId, line: &str) -> (i32, String) {
+pub(crate) async fn exec(supervisor: &Supervisor, id: ContainerId, line: &str) -> (i32, String) {
     let command = ["/bin/sh", "-c", line].map(str::to_owned).to_vec();
     let (io, input, mut output, _error) = ExecIo::piped().unwrap();
     drop(input);
     let request = ExecRequest { command, ..ExecRequest::default() };
-    let running = keeper.exec(id, request, io).await.unwrap();
+    let running = supervisor.exec(id, request, io).await.unwrap();
     let mut text = String::new();
     output.read_to_string(&mut text).await.unwrap();
     (running.wait().await.unwrap(), text)

@@ -10,54 +10,54 @@ use crate::board::{Board, ended, exec, log, output, run};
 #[tokio::test]
 async fn a_container_runs_and_its_exit_code_and_output_are_kept() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let request = board.shell(1, "echo out; echo err >&2; exit 42");
     let id = request.id;
-    let exit = run(&keeper, request).await;
+    let exit = run(&supervisor, request).await;
     assert_eq!((exit.code, exit.is_out_of_memory), (42, false));
-    let text = log(&keeper, id).await;
+    let text = log(&supervisor, id).await;
     assert!(text.contains("out\n") && text.contains("err\n"), "{text:?}");
-    keeper.remove(id).await.unwrap();
-    assert_eq!(keeper.list(), []);
+    supervisor.remove(id).await.unwrap();
+    assert_eq!(supervisor.list(), []);
     board.assert_clean().await;
 }
 
 #[tokio::test]
 async fn an_exec_runs_and_reports_its_exit_code() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let request = board.shell(1, "sleep 1000");
     let id = request.id;
-    keeper.create(request).await.unwrap();
-    let pid = keeper.start(id).await.unwrap();
-    assert!(matches!(keeper.list()[0].state, ContainerState::Running { pid: p, .. } if p == pid));
-    assert_eq!(exec(&keeper, id, "echo $((6*7)); exit 3").await, (3, "42\n".to_owned()));
-    keeper.signal(id, 9).await.unwrap();
-    assert_eq!(ended(&keeper, id).await.code, 137);
-    keeper.remove(id).await.unwrap();
+    supervisor.create(request).await.unwrap();
+    let pid = supervisor.start(id).await.unwrap();
+    assert!(matches!(supervisor.list()[0].state, ContainerState::Running { pid: p, .. } if p == pid));
+    assert_eq!(exec(&supervisor, id, "echo $((6*7)); exit 3").await, (3, "42\n".to_owned()));
+    supervisor.signal(id, 9).await.unwrap();
+    assert_eq!(ended(&supervisor, id).await.code, 137);
+    supervisor.remove(id).await.unwrap();
     board.assert_clean().await;
 }
 
 #[tokio::test]
 async fn a_container_may_have_a_terminal() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let mut request = board.shell(1, "tty; echo $TERM; exit 4");
     request.spec.has_terminal = true;
     let id = request.id;
-    assert_eq!(output(&keeper, request).await, (4, "/dev/pts/0\r\nxterm\r\n".to_owned()));
-    keeper.remove(id).await.unwrap();
+    assert_eq!(output(&supervisor, request).await, (4, "/dev/pts/0\r\nxterm\r\n".to_owned()));
+    supervisor.remove(id).await.unwrap();
     board.assert_clean().await;
 }
 
 #[tokio::test]
 async fn an_exec_may_have_a_terminal() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let request = board.shell(1, "sleep 1000");
     let id = request.id;
-    keeper.create(request).await.unwrap();
-    keeper.start(id).await.unwrap();
+    supervisor.create(request).await.unwrap();
+    supervisor.start(id).await.unwrap();
     let (io, terminal) = ExecIo::terminal().unwrap();
     let line = "tty; stty size; read line; echo got $line; exit 6";
     let request = ExecRequest {
@@ -66,7 +66,7 @@ async fn an_exec_may_have_a_terminal() {
         terminal_size: Some(TerminalSize { rows: 33, columns: 101 }),
         ..ExecRequest::default()
     };
-    let running = keeper.exec(id, request, io).await.unwrap();
+    let running = supervisor.exec(id, request, io).await.unwrap();
     let mut terminal = terminal.open().unwrap();
     terminal.write_all(b"typed\n").await.unwrap();
     let mut shown = String::new();
@@ -79,18 +79,18 @@ async fn an_exec_may_have_a_terminal() {
 #[tokio::test]
 async fn an_init_reaps_orphans_and_forwards_signals() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let line = "trap 'ps -o pid,stat,comm; exit 11' TERM; (sleep 0.05 &); echo ready; \
         while true; do usleep 10000; done";
     let mut request = board.shell(1, line);
     request.spec.has_init = Some(true);
     let id = request.id;
-    keeper.create(request).await.unwrap();
-    keeper.start(id).await.unwrap();
+    supervisor.create(request).await.unwrap();
+    supervisor.start(id).await.unwrap();
     tokio::time::sleep(Duration::from_millis(200)).await;
-    keeper.stop(id, None).await.unwrap();
-    assert_eq!(ended(&keeper, id).await.code, 11);
-    let text = log(&keeper, id).await;
+    supervisor.stop(id, None).await.unwrap();
+    assert_eq!(ended(&supervisor, id).await.code, 11);
+    let text = log(&supervisor, id).await;
     // It sleeps, at whatever priority the tests run.
     let mut processes = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let is_init =
@@ -101,32 +101,32 @@ async fn an_init_reaps_orphans_and_forwards_signals() {
 #[tokio::test]
 async fn a_real_time_signal_terminates_a_container() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     // The inner shell is not PID 1, which would ignore the signal.
     let request = board.shell(1, "sh -c 'kill -40 $$'; exit $?");
-    assert_eq!(run(&keeper, request).await.code, 128 + 40);
+    assert_eq!(run(&supervisor, request).await.code, 128 + 40);
     let mut request = board.shell(2, "trap 'exit 12' 37; while true; do usleep 10000; done");
     request.spec.stop_signal = "SIGRTMIN+3".to_owned();
     let id = request.id;
-    keeper.create(request).await.unwrap();
-    keeper.start(id).await.unwrap();
+    supervisor.create(request).await.unwrap();
+    supervisor.start(id).await.unwrap();
     tokio::time::sleep(Duration::from_millis(100)).await;
-    keeper.stop(id, None).await.unwrap();
-    assert_eq!(ended(&keeper, id).await.code, 12);
+    supervisor.stop(id, None).await.unwrap();
+    assert_eq!(ended(&supervisor, id).await.code, 12);
 }
 
 #[tokio::test]
 async fn an_idle_supervisor_neither_wakes_nor_writes() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let request = board.shell(1, "exec sleep 1000");
     let id = request.id;
-    keeper.create(request).await.unwrap();
-    keeper.start(id).await.unwrap();
+    supervisor.create(request).await.unwrap();
+    supervisor.start(id).await.unwrap();
     tokio::time::sleep(Duration::from_millis(300)).await;
-    let before = work_of(board.keeper.id());
+    let before = work_of(board.supervisor.id());
     tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(work_of(board.keeper.id()), before, "wake-ups, and bytes written");
+    assert_eq!(work_of(board.supervisor.id()), before, "wake-ups, and bytes written");
 }
 
 /// How often a process was woken, and how many bytes it has written.

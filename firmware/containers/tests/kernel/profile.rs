@@ -23,11 +23,11 @@ fn text(list: &[&str]) -> Vec<String> {
 #[tokio::test]
 async fn the_default_profile_is_in_force() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let line = "grep -E '^(Cap|NoNewPrivs|Seccomp:|SigBlk)' /proc/self/status; \
         unshare -U true; mount -t tmpfs none /tmp; echo x > /proc/sys/kernel/hostname; \
         ls /proc/self/fd; cat /proc/acpi/* /sys/firmware/* 2>&1 | wc -c; umask; ls -l /dev";
-    let (_, log) = output(&keeper, board.shell(1, line)).await;
+    let (_, log) = output(&supervisor, board.shell(1, line)).await;
     // Docker's default set.
     for line in ["CapEff:\t00000000a80425fb", "CapBnd:\t00000000a80425fb", "NoNewPrivs:\t0"] {
         assert!(log.contains(line), "{line} in {log}");
@@ -47,51 +47,51 @@ async fn the_default_profile_is_in_force() {
 #[tokio::test]
 async fn seccomp_refuses_what_the_kernel_would_allow() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let request = board.shell(1, "sleep 1000");
     let id = request.id;
-    keeper.create(request).await.unwrap();
-    keeper.start(id).await.unwrap();
+    supervisor.create(request).await.unwrap();
+    supervisor.start(id).await.unwrap();
     // A user namespace needs no capability, so only seccomp prevents it.
-    let (code, _) = exec(&keeper, id, "unshare -U true").await;
+    let (code, _) = exec(&supervisor, id, "unshare -U true").await;
     assert_ne!(code, 0);
     let request = ExecRequest {
         command: text(&["unshare", "-U", "true"]),
         is_privileged: true,
         ..ExecRequest::default()
     };
-    let running = keeper.exec(id, request, ExecIo::null().unwrap()).await.unwrap();
+    let running = supervisor.exec(id, request, ExecIo::null().unwrap()).await.unwrap();
     assert_eq!(running.wait().await.unwrap(), 0);
 }
 
 #[tokio::test]
 async fn a_privileged_container_can_create_nested_cgroups() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let line = "for cgroup in /sys/fs/cgroup /sys/fs/cgroup/memory; do \
         [ ! -e $cgroup/cgroup.procs ] || { mkdir $cgroup/own && echo made; }; done; \
         mkdir -p /sys/fs/cgroup/systemd/own";
     let mut request = board.shell(1, line);
     request.privileges.is_privileged = true;
     let id = request.id;
-    assert_eq!(output(&keeper, request).await.1, "made\n");
+    assert_eq!(output(&supervisor, request).await.1, "made\n");
     let systemd = std::path::Path::new("/sys/fs/cgroup/systemd/own");
     assert!(!systemd.exists(), "this hierarchy belongs to the host's systemd");
-    keeper.remove(id).await.unwrap();
+    supervisor.remove(id).await.unwrap();
     board.assert_clean().await;
 }
 
 #[tokio::test]
 async fn capabilities_are_added_and_dropped() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let line = "grep CapEff /proc/self/status; chown 5 /tmp && echo changed";
     let dropped = with(board.shell(1, line), |spec| spec.capabilities_dropped = text(&["ALL"]));
-    let (_, log) = output(&keeper, dropped).await;
+    let (_, log) = output(&supervisor, dropped).await;
     assert!(log.contains("CapEff:\t0000000000000000") && !log.contains("changed"), "{log}");
     let line = "mount -t tmpfs none /tmp && echo mounted";
     let added = with(board.shell(2, line), |spec| spec.capabilities_added = text(&["SYS_ADMIN"]));
-    assert_eq!(output(&keeper, added).await.1, "mounted\n");
+    assert_eq!(output(&supervisor, added).await.1, "mounted\n");
 }
 
 #[tokio::test]
@@ -102,26 +102,26 @@ async fn a_setuid_program_gains_root_unless_that_is_disabled() {
     fs::remove_file(&program).unwrap();
     fs::copy("/usr/bin/busybox", &program).unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o4755)).unwrap();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let line = "/bin/su </dev/null & until grep -q su /proc/$!/comm; do usleep 1000; done; \
         grep -E '^(Uid|CapEff|Seccomp:)' /proc/$!/status";
     let as_user = |number, line| with(board.shell(number, line), |spec| spec.user = "web".into());
-    let (_, log) = output(&keeper, as_user(1, line)).await;
+    let (_, log) = output(&supervisor, as_user(1, line)).await;
     assert!(log.contains("Uid:\t33\t0\t0") && log.contains("CapEff:\t00000000a80425fb"), "{log}");
     assert!(log.contains("Seccomp:\t2"), "{log}");
     let mut ruled_out = as_user(2, "/bin/su </dev/null");
     ruled_out.privileges.has_no_new_privileges = true;
-    let (_, log) = output(&keeper, ruled_out).await;
+    let (_, log) = output(&supervisor, ruled_out).await;
     assert!(log.contains("must be suid"), "{log}");
 }
 
 #[tokio::test]
 async fn access_to_other_devices_is_denied() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let line = "mknod /tmp/kmsg c 1 11 && echo made; head -c1 /tmp/kmsg; rm /tmp/kmsg; \
         head -c4 /dev/zero | wc -c; echo > /dev/null && echo null";
-    let (_, log) = output(&keeper, board.shell(1, line)).await;
+    let (_, log) = output(&supervisor, board.shell(1, line)).await;
     assert!(log.contains("made\n") && log.contains("Operation not permitted"), "{log}");
     assert!(log.contains("4\n") && log.contains("null\n"), "{log}");
 }
@@ -129,13 +129,13 @@ async fn access_to_other_devices_is_denied() {
 #[tokio::test]
 async fn users_are_found_by_name_and_number() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let line = "id; echo $HOME; pwd; grep CapEff /proc/self/status";
     let named = with(board.shell(1, line), |spec| {
         spec.user = "web".to_owned();
         spec.directory = "/data".to_owned();
     });
-    let (_, log) = output(&keeper, named).await;
+    let (_, log) = output(&supervisor, named).await;
     assert!(log.contains("uid=33(web) gid=34(web) groups=29(audio),34(web)"), "{log}");
     assert!(log.contains("/data\n/data\n"), "{log}");
     assert!(log.contains("CapEff:\t0000000000000000"), "{log}");
@@ -143,16 +143,16 @@ async fn users_are_found_by_name_and_number() {
         spec.user = "4711:12".to_owned();
         spec.groups = text(&["audio"]);
     });
-    assert!(output(&keeper, numbered).await.1.contains("uid=4711 gid=12 groups=12,29(audio)"));
+    assert!(output(&supervisor, numbered).await.1.contains("uid=4711 gid=12 groups=12,29(audio)"));
     let ghost = with(board.shell(3, "id"), |spec| spec.user = "ghost".to_owned());
-    let error = keeper.create(ghost).await.unwrap_err();
+    let error = supervisor.create(ghost).await.unwrap_err();
     assert!(matches!(&error, CreateError::Invalid(invalid) if invalid.field == "user"), "{error}");
 }
 
 #[tokio::test]
 async fn environment_hostname_and_hosts_match_the_request() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let line = "env; hostname; cat /etc/hostname /etc/hosts /etc/resolv.conf; df /dev/shm";
     let request = with(board.shell(1, line), |spec| {
         spec.environment = text(&["A=b=c"]);
@@ -161,7 +161,7 @@ async fn environment_hostname_and_hosts_match_the_request() {
         spec.dns_servers = text(&["9.9.9.9"]);
         spec.dns_search = text(&["home.arpa"]);
     });
-    let (_, log) = output(&keeper, request).await;
+    let (_, log) = output(&supervisor, request).await;
     for line in [
         "A=b=c\n",
         "HOSTNAME=web-3\n",
@@ -176,14 +176,14 @@ async fn environment_hostname_and_hosts_match_the_request() {
     ] {
         assert!(log.contains(line), "{line:?} in {log}");
     }
-    let plain = output(&keeper, board.shell(2, "hostname")).await.1;
+    let plain = output(&supervisor, board.shell(2, "hostname")).await.1;
     assert_eq!(plain.trim().len(), 12, "expected the ID prefix: {plain}");
 }
 
 #[tokio::test]
 async fn a_read_only_container_writes_only_to_writable_mounts() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let line = "touch /etc/x; touch /tmp/x && echo tmpfs; df /tmp | tail -1; stat -c %a /tmp; \
         touch /data/x && echo volume; cat /data/of-image; touch /outside/x; cat /outside/file; \
         mknod /data/null c 1 3; echo > /data/null; grep ' /data ' /proc/mounts";
@@ -213,51 +213,51 @@ async fn a_read_only_container_writes_only_to_writable_mounts() {
         spec.mounts.clone_from(&mounts);
     });
     let id = request.id;
-    let (_, log) = output(&keeper, request).await;
+    let (_, log) = output(&supervisor, request).await;
     assert!(log.contains("touch: /etc/x: Read-only file system"), "{log}");
     assert!(log.contains("tmpfs\n") && log.contains(" 64 ") && log.contains("700\n"), "{log}");
     assert!(log.contains("volume\nfrom the image\n"), "{log}");
     assert!(log.contains("touch: /outside/x: Read-only") && log.contains("from outside"), "{log}");
     assert!(log.contains("nodev") && log.contains("/data/null: Permission denied"), "{log}");
-    keeper.remove(id).await.unwrap();
+    supervisor.remove(id).await.unwrap();
     let again = with(board.shell(2, "ls /data"), |spec| spec.mounts = vec![mounts[1].clone()]);
-    assert!(output(&keeper, again).await.1.contains("x\n"), "the volume outlives its container");
+    assert!(output(&supervisor, again).await.1.contains("x\n"), "the volume outlives its container");
 }
 
 #[tokio::test]
 async fn a_container_has_the_requested_limits() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let request =
         with(board.shell(1, "ulimit -n; ulimit -Hc; cat /proc/self/oom_score_adj"), |spec| {
             let ulimit = |name: &str, soft, hard| Ulimit { name: name.to_owned(), soft, hard };
             spec.ulimits = vec![ulimit("nofile", 77, 99), ulimit("core", 0, 0)];
             spec.oom_score_adjustment = 500;
         });
-    assert_eq!(output(&keeper, request).await.1, "77\n0\n500\n");
+    assert_eq!(output(&supervisor, request).await.1, "77\n0\n500\n");
     let request =
         with(board.shell(9, "[ $(ulimit -n) = $(ulimit -Hn) ] && echo maximum"), |spec| {
             spec.ulimits = vec![Ulimit { name: "nofile".to_owned(), soft: -1, hard: -1 }];
         });
-    assert_eq!(output(&keeper, request).await.1, "maximum\n");
+    assert_eq!(output(&supervisor, request).await.1, "maximum\n");
     let request = with(board.shell(4, "grep -o 'shm.*size=[0-9a-z]*' /proc/mounts"), |spec| {
         spec.shared_memory_bytes = 128 << 20;
     });
-    assert!(output(&keeper, request).await.1.ends_with("size=131072k\n"));
+    assert!(output(&supervisor, request).await.1.ends_with("size=131072k\n"));
     let sysctl = |name: &str, value: &str| Labels::from([(name.to_owned(), value.to_owned())]);
     let request = with(board.shell(2, "cat /proc/sys/kernel/msgmax"), |spec| {
         spec.sysctls = sysctl("kernel.msgmax", "12345");
     });
-    assert_eq!(output(&keeper, request).await.1, "12345\n");
+    assert_eq!(output(&supervisor, request).await.1, "12345\n");
     let request = with(board.shell(3, ""), |spec| spec.sysctls = sysctl("vm.swappiness", "1"));
-    let error = keeper.create(request).await.unwrap_err().to_string();
+    let error = supervisor.create(request).await.unwrap_err().to_string();
     assert!(error.starts_with("sysctls.vm.swappiness: applies to the whole node"), "{error}");
 }
 
 #[tokio::test]
 async fn stop_signal_and_grace_period_are_honoured() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let polite = "trap 'echo stopping; exit 5' USR1; echo ready; while true; do usleep 5000; done";
     let stubborn = "trap '' USR1; echo ready; while true; do usleep 5000; done";
     for (number, line, code, grace, at_least) in
@@ -268,14 +268,14 @@ async fn stop_signal_and_grace_period_are_honoured() {
             spec.stop_grace_period = Some(Duration::from_millis(grace));
         });
         let id = request.id;
-        keeper.create(request).await.unwrap();
-        keeper.start(id).await.unwrap();
-        while crate::board::log(&keeper, id).await.is_empty() {
+        supervisor.create(request).await.unwrap();
+        supervisor.start(id).await.unwrap();
+        while crate::board::log(&supervisor, id).await.is_empty() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         let begin = std::time::Instant::now();
-        keeper.stop(id, None).await.unwrap();
-        assert_eq!(crate::board::ended(&keeper, id).await.code, code);
+        supervisor.stop(id, None).await.unwrap();
+        assert_eq!(crate::board::ended(&supervisor, id).await.code, code);
         let took = begin.elapsed().as_millis();
         assert!((at_least..8_000).contains(&took), "{took} ms");
     }
@@ -285,13 +285,13 @@ async fn stop_signal_and_grace_period_are_honoured() {
 async fn an_exec_has_user_directory_environment_and_input_of_its_own() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let request = with(board.shell(1, "sleep 1000"), |spec| {
         spec.environment = text(&["A=container", "B=container"]);
     });
     let id = request.id;
-    keeper.create(request).await.unwrap();
-    keeper.start(id).await.unwrap();
+    supervisor.create(request).await.unwrap();
+    supervisor.start(id).await.unwrap();
     let (io, mut input, mut output, mut error) = ExecIo::piped().unwrap();
     let request = ExecRequest {
         command: text(&["/bin/sh", "-c", "id -u; pwd; echo $A $B; cat; echo oops >&2"]),
@@ -300,7 +300,7 @@ async fn an_exec_has_user_directory_environment_and_input_of_its_own() {
         user: "web".to_owned(),
         ..ExecRequest::default()
     };
-    let running = keeper.exec(id, request, io).await.unwrap();
+    let running = supervisor.exec(id, request, io).await.unwrap();
     input.write_all(b"through the pipe\n").await.unwrap();
     drop(input);
     let (mut out, mut err) = (String::new(), String::new());
@@ -310,24 +310,24 @@ async fn an_exec_has_user_directory_environment_and_input_of_its_own() {
     assert_eq!(err, "oops\n");
     assert_eq!(running.wait().await.unwrap(), 0);
     let missing = ExecRequest { command: text(&["nothing"]), ..ExecRequest::default() };
-    let error = keeper.exec(id, missing, ExecIo::null().unwrap()).await.unwrap_err().to_string();
+    let error = supervisor.exec(id, missing, ExecIo::null().unwrap()).await.unwrap_err().to_string();
     assert!(error.contains("executable file not found in $PATH"), "{error}");
-    keeper.remove(id).await.unwrap();
+    supervisor.remove(id).await.unwrap();
     board.assert_clean().await;
 }
 
 #[tokio::test]
 async fn an_exec_has_its_containers_namespaces_and_restrictions() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let request = with(board.shell(1, "sleep 1000"), |spec| {
         spec.capabilities_dropped = text(&["CHOWN"]);
         spec.ulimits = vec![Ulimit { name: "nofile".to_owned(), soft: 77, hard: 99 }];
         spec.oom_score_adjustment = 300;
     });
     let id = request.id;
-    keeper.create(request).await.unwrap();
-    keeper.start(id).await.unwrap();
+    supervisor.create(request).await.unwrap();
+    supervisor.start(id).await.unwrap();
     // Compare the container's PID 1 with the exec's process.
     for about in [
         "grep -E '^(Uid|Gid|Groups|Sig[BIC]|Cap|NoNewPrivs|Seccomp)' /proc/$it/status",
@@ -335,22 +335,22 @@ async fn an_exec_has_its_containers_namespaces_and_restrictions() {
         "for link in cwd root ns/mnt ns/net ns/pid ns/ipc ns/uts ns/cgroup ns/user; \
             do readlink /proc/$it/$link; done",
     ] {
-        let (_, first) = exec(&keeper, id, &format!("it=1; {about}")).await;
-        let (_, own) = exec(&keeper, id, &format!("it=$$; {about}")).await;
+        let (_, first) = exec(&supervisor, id, &format!("it=1; {about}")).await;
+        let (_, own) = exec(&supervisor, id, &format!("it=$$; {about}")).await;
         assert!(!first.is_empty() && own == first, "{about}: {first}\n{own}");
     }
-    let (_, open) = exec(&keeper, id, "ls /proc/self/fd").await;
+    let (_, open) = exec(&supervisor, id, "ls /proc/self/fd").await;
     assert_eq!(open, "0\n1\n2\n3\n", "only the standard streams and the directory that `ls` opens");
 }
 
 #[tokio::test]
 async fn an_exec_reports_an_invalid_working_directory() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let request = board.shell(1, "sleep 1000");
     let id = request.id;
-    keeper.create(request).await.unwrap();
-    keeper.start(id).await.unwrap();
+    supervisor.create(request).await.unwrap();
+    supervisor.start(id).await.unwrap();
     for (directory, reason) in
         [("/nowhere", "no such file or directory"), ("/etc/passwd", "not a directory")]
     {
@@ -359,7 +359,7 @@ async fn an_exec_reports_an_invalid_working_directory() {
             directory: directory.to_owned(),
             ..ExecRequest::default()
         };
-        let refused = keeper.exec(id, request, ExecIo::null().unwrap()).await;
+        let refused = supervisor.exec(id, request, ExecIo::null().unwrap()).await;
         let error = refused.unwrap_err().to_string();
         let words = format!("chdir to cwd (\"{directory}\") set in config.json failed: {reason}");
         assert!(error.contains(&words), "{error}");
@@ -369,7 +369,7 @@ async fn an_exec_reports_an_invalid_working_directory() {
 #[tokio::test]
 async fn a_non_root_user_can_open_dev_stdout_and_dev_stderr() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     // nginx and many other images log to these paths.
     let line = "echo out > /dev/stdout; echo error > /dev/stderr";
     for (number, has_terminal) in [(1, false), (2, true)] {
@@ -377,25 +377,25 @@ async fn a_non_root_user_can_open_dev_stdout_and_dev_stderr() {
             spec.user = "web".to_owned();
             spec.has_terminal = has_terminal;
         });
-        let (_, log) = output(&keeper, request).await;
+        let (_, log) = output(&supervisor, request).await;
         assert_eq!(log.replace('\r', ""), "out\nerror\n");
     }
     let request = with(board.shell(3, "sleep 1000"), |spec| spec.user = "web".to_owned());
     let id = request.id;
-    keeper.create(request).await.unwrap();
-    keeper.start(id).await.unwrap();
-    assert_eq!(exec(&keeper, id, "echo out > /dev/stdout").await, (0, "out\n".to_owned()));
+    supervisor.create(request).await.unwrap();
+    supervisor.start(id).await.unwrap();
+    assert_eq!(exec(&supervisor, id, "echo out > /dev/stdout").await, (0, "out\n".to_owned()));
 }
 
 #[tokio::test]
 async fn tmpfs_options_override_the_defaults() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let kind = MountKind::Tmpfs { size_bytes: 0, mode: 0, options: text(&["exec", "uid=7"]) };
     let request = with(board.shell(1, "grep ' /tmp ' /proc/mounts"), |spec| {
         spec.mounts = vec![Mount { kind, target: "/tmp".to_owned(), is_read_only: false }];
     });
-    let (_, log) = output(&keeper, request).await;
+    let (_, log) = output(&supervisor, request).await;
     assert!(log.contains("uid=7") && log.contains("nosuid") && !log.contains("noexec"), "{log}");
 }
 
@@ -404,7 +404,7 @@ async fn only_a_shared_bind_propagates_mounts_to_the_node() {
     use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let outside = board.rootfs().with_file_name("outside");
     fs::create_dir(&outside).unwrap();
     mount(Some("tmpfs"), &outside, Some("tmpfs"), MsFlags::empty(), None::<&str>).unwrap();
@@ -418,7 +418,7 @@ async fn only_a_shared_bind_propagates_mounts_to_the_node() {
         board.shell(1, "for d in a b; do mount -t tmpfs x /$d/m && touch /$d/m/f; done");
     request.spec.mounts = vec![bind("a", Propagation::Shared), bind("b", Propagation::Private)];
     request.privileges.is_privileged = true;
-    let (_, log) = output(&keeper, request).await;
+    let (_, log) = output(&supervisor, request).await;
     let visible = ["a/m/f", "b/m/f"].map(|file| outside.join(file).exists());
     umount2(&outside, MntFlags::MNT_DETACH).unwrap();
     assert_eq!(visible, [true, false], "{log}");

@@ -10,16 +10,16 @@ const CONTAINERS: u128 = 50;
 #[tokio::test(flavor = "multi_thread")]
 async fn fifty_containers_start_quickly_with_little_supervisor_memory() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let (memory_before, children_before) = cost(&board);
     let begin = Instant::now();
     let mut starts = Vec::new();
     for number in 0..CONTAINERS {
-        let (keeper, request) = (keeper.clone(), board.shell(number, "exec sleep 1000"));
+        let (supervisor, request) = (supervisor.clone(), board.shell(number, "exec sleep 1000"));
         starts.push(tokio::spawn(async move {
             let id = request.id;
-            keeper.create(request).await.unwrap();
-            keeper.start(id).await.unwrap();
+            supervisor.create(request).await.unwrap();
+            supervisor.start(id).await.unwrap();
         }));
     }
     for start in starts {
@@ -37,8 +37,8 @@ async fn fifty_containers_start_quickly_with_little_supervisor_memory() {
 
 /// The supervisor's own memory in kB, and its children.
 fn cost(board: &Board) -> (u64, usize) {
-    let keeper = board.keeper.id();
-    let status = fs::read_to_string(format!("/proc/{keeper}/status")).unwrap();
+    let supervisor = board.supervisor.id();
+    let status = fs::read_to_string(format!("/proc/{supervisor}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
-    (line.trim().trim_end_matches(" kB").parse().unwrap(), children_of(keeper).len())
+    (line.trim().trim_end_matches(" kB").parse().unwrap(), children_of(supervisor).len())
 }

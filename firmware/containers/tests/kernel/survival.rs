@@ -9,14 +9,14 @@ use std::{
 
 use bramble_cluster::{ContainerId, TaskId};
 use bramble_containers::{
-    ContainerRequest, ContainerState, ContainerStatus, Keeper, LogQuery, Owner,
+    ContainerRequest, ContainerState, ContainerStatus, Supervisor, LogQuery, Owner,
 };
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
 
-use crate::board::{Board, PATIENCE, children_of, ended, log};
+use crate::board::{Board, TIMEOUT, children_of, ended, log};
 
 const CONTAINERS: u128 = 120;
 const LINES: u128 = 100;
@@ -25,11 +25,11 @@ const KILLS: u32 = 50;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_daemon_killed_fifty_times_loses_no_container_line_or_exit_code() {
     let board = Board::start_as_daemon(CONTAINERS, LINES);
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let mut random = Random::seeded();
     let mut followers = BTreeMap::new();
     for _ in 0..KILLS {
-        follow_new(&keeper, &mut followers);
+        follow_new(&supervisor, &mut followers);
         tokio::time::sleep(Duration::from_millis(random.below(150))).await;
         wait_for_daemon(&board).await;
         tokio::time::sleep(Duration::from_micros(random.below(60_000))).await;
@@ -38,18 +38,18 @@ async fn a_daemon_killed_fifty_times_loses_no_container_line_or_exit_code() {
     }
     for number in 1..=CONTAINERS {
         let id = ContainerId::from_random(number);
-        let exit = ended(&keeper, id).await;
+        let exit = ended(&supervisor, id).await;
         assert_eq!(exit.code, i32::try_from(number % 100).unwrap(), "container {number}");
         let expected: String = (0..LINES).map(|line| format!("{number} line {line}\n")).collect();
-        assert_eq!(log(&keeper, id).await, expected);
-        follow_new(&keeper, &mut followers);
+        assert_eq!(log(&supervisor, id).await, expected);
+        follow_new(&supervisor, &mut followers);
         let followed = followers.remove(&id).unwrap().await.unwrap();
         assert_eq!(followed, expected, "the followed log");
     }
     // Stop the daemon, which may still be restarting and would recreate the containers.
     kill(wait_for_daemon(&board).await, Signal::SIGSTOP).unwrap();
     for number in 1..=CONTAINERS {
-        keeper.remove(ContainerId::from_random(number)).await.unwrap();
+        supervisor.remove(ContainerId::from_random(number)).await.unwrap();
     }
     let left = board.leftovers();
     assert!(left.iter().all(|left| left.contains("daemon")), "{left:?}");
@@ -58,67 +58,67 @@ async fn a_daemon_killed_fifty_times_loses_no_container_line_or_exit_code() {
 #[tokio::test]
 async fn a_hung_daemon_is_replaced_and_its_containers_keep_running() {
     let board = Board::start_as_watched_daemon(8);
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let id = ContainerId::from_random(1);
     let is_running = |status: &ContainerStatus| {
         status.id == id && matches!(status.state, ContainerState::Running { .. })
     };
     let begin = Instant::now();
-    while !keeper.list().iter().any(is_running) {
-        assert!(begin.elapsed() < PATIENCE, "the container does not start");
+    while !supervisor.list().iter().any(is_running) {
+        assert!(begin.elapsed() < TIMEOUT, "the container does not start");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let before = keeper.list();
+    let before = supervisor.list();
     let hung = wait_for_daemon(&board).await;
     kill(hung, Signal::SIGSTOP).unwrap();
     while wait_for_daemon(&board).await == hung {
-        assert!(begin.elapsed() < PATIENCE, "the hung daemon was not replaced");
+        assert!(begin.elapsed() < TIMEOUT, "the hung daemon was not replaced");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert_eq!(keeper.list(), before, "the container is unaffected");
+    assert_eq!(supervisor.list(), before, "the container is unaffected");
     kill(wait_for_daemon(&board).await, Signal::SIGSTOP).unwrap();
-    keeper.remove(id).await.unwrap();
+    supervisor.remove(id).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_task_is_killed_when_its_lease_expires() {
     let board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let (leased, other) = (TaskId::from_random(1), TaskId::from_random(2));
     for task in [leased, other] {
         let id = ContainerId::from(task);
         // It ignores SIGTERM.
         let request = board.shell(3, "trap '' TERM; while :; do sleep 0.02; done");
-        keeper.create(ContainerRequest { id, owner: Owner::Task(task), ..request }).await.unwrap();
-        keeper.start(id).await.unwrap();
+        supervisor.create(ContainerRequest { id, owner: Owner::Task(task), ..request }).await.unwrap();
+        supervisor.start(id).await.unwrap();
     }
     let left = Duration::from_millis(600);
     for _ in 0..5 {
-        keeper.lease(vec![leased], left).await.unwrap();
+        supervisor.lease(vec![leased], left).await.unwrap();
         tokio::time::sleep(left / 3).await;
     }
     let is_running = |task: TaskId| {
-        let mut list = keeper.list().into_iter();
+        let mut list = supervisor.list().into_iter();
         let status = list.find(|status| status.owner.task() == Some(task)).unwrap();
         matches!(status.state, ContainerState::Running { .. })
     };
     assert!(is_running(leased), "the lease was renewed several times");
     // From here on the daemon hangs.
     let last_word = Instant::now();
-    assert_eq!(ended(&keeper, ContainerId::from(leased)).await.code, 137);
+    assert_eq!(ended(&supervisor, ContainerId::from(leased)).await.code, 137);
     println!("last word -> ended: {:?}", last_word.elapsed());
     assert!(is_running(other), "a task without a lease keeps running");
 }
 
 /// Follows the log of every container that is not followed yet, to its end.
 fn follow_new(
-    keeper: &Keeper,
+    supervisor: &Supervisor,
     followers: &mut BTreeMap<ContainerId, tokio::task::JoinHandle<String>>,
 ) {
-    for status in keeper.list() {
+    for status in supervisor.list() {
         followers.entry(status.id).or_insert_with(|| {
             let query = LogQuery { follow: true, ..LogQuery::default() };
-            let mut reader = keeper.logs(status.id, query).unwrap();
+            let mut reader = supervisor.logs(status.id, query).unwrap();
             tokio::spawn(async move {
                 let mut text = String::new();
                 while let Some(entry) = reader.next().await.unwrap() {
@@ -134,13 +134,13 @@ fn follow_new(
 async fn wait_for_daemon(board: &Board) -> Pid {
     let begin = Instant::now();
     loop {
-        for child in children_of(board.keeper.id()) {
+        for child in children_of(board.supervisor.id()) {
             let line = fs::read_to_string(format!("/proc/{child}/cmdline")).unwrap_or_default();
             if line.split('\0').nth(1) == Some("daemon") {
                 return Pid::from_raw(child.try_into().unwrap());
             }
         }
-        assert!(begin.elapsed() < PATIENCE, "the supervisor did not restart the daemon");
+        assert!(begin.elapsed() < TIMEOUT, "the supervisor did not restart the daemon");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
@@ -148,22 +148,22 @@ async fn wait_for_daemon(board: &Board) -> Pid {
 #[tokio::test]
 async fn a_new_supervisor_cleans_up_after_a_killed_one() {
     let mut board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     for (number, line) in [(1, "sleep 1000 & sleep 1000"), (2, "echo done; exit 7")] {
         let request = board.shell(number, line);
         let id = request.id;
-        keeper.create(request).await.unwrap();
-        keeper.start(id).await.unwrap();
+        supervisor.create(request).await.unwrap();
+        supervisor.start(id).await.unwrap();
     }
     let created = board.shell(3, "true");
-    keeper.create(created).await.unwrap();
-    ended(&keeper, ContainerId::from_random(2)).await;
+    supervisor.create(created).await.unwrap();
+    ended(&supervisor, ContainerId::from_random(2)).await;
     mount_rootfs(&board.layout.images().join("containers/one"));
-    board.signal_keeper(Signal::SIGKILL);
-    board.keeper.wait().unwrap();
+    board.signal_supervisor(Signal::SIGKILL);
+    board.supervisor.wait().unwrap();
     board.restart();
-    let keeper = board.connect().await;
-    let codes: Vec<i32> = keeper
+    let supervisor = board.connect().await;
+    let codes: Vec<i32> = supervisor
         .list()
         .iter()
         .map(|status| match status.state {
@@ -172,9 +172,9 @@ async fn a_new_supervisor_cleans_up_after_a_killed_one() {
         })
         .collect();
     assert_eq!(codes, [137, 7]);
-    assert_eq!(log(&keeper, ContainerId::from_random(2)).await, "done\n");
+    assert_eq!(log(&supervisor, ContainerId::from_random(2)).await, "done\n");
     for number in [1, 2] {
-        keeper.remove(ContainerId::from_random(number)).await.unwrap();
+        supervisor.remove(ContainerId::from_random(number)).await.unwrap();
     }
     board.assert_clean().await;
 }
@@ -190,13 +190,13 @@ async fn an_administrators_mount_below_the_data_directory_is_kept() {
     // The administrator's overlay mounts must be kept too.
     let own = board.layout.data_dir().join("own");
     mount_rootfs(&own);
-    board.signal_keeper(Signal::SIGKILL);
-    board.keeper.wait().unwrap();
+    board.signal_supervisor(Signal::SIGKILL);
+    board.supervisor.wait().unwrap();
     board.restart();
     drop(board.connect().await);
     assert!(volumes.join("precious").exists(), "after supervisor startup");
-    board.signal_keeper(Signal::SIGTERM);
-    assert!(board.keeper.wait().unwrap().success());
+    board.signal_supervisor(Signal::SIGTERM);
+    assert!(board.supervisor.wait().unwrap().success());
     assert!(volumes.join("precious").exists(), "after supervisor shutdown");
     for mount in [volumes, own.join("rootfs")] {
         nix::mount::umount(&mount).unwrap();
@@ -224,19 +224,19 @@ fn mount(kind: &str, target: &Path, options: Option<&str>) {
 #[tokio::test]
 async fn a_graceful_shutdown_sends_containers_their_stop_signal() {
     let mut board = Board::start();
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let proof = board.rootfs().join("tmp/stopped");
     let line = "trap 'echo bye > /tmp/stopped; exit 0' TERM; while true; do usleep 10000; done";
     for (number, line) in [(1, line), (2, "trap '' TERM; while true; do sleep 1; done")] {
         let request = board.shell(number, line);
         let id = request.id;
-        keeper.create(request).await.unwrap();
-        keeper.start(id).await.unwrap();
+        supervisor.create(request).await.unwrap();
+        supervisor.start(id).await.unwrap();
     }
     tokio::time::sleep(Duration::from_millis(100)).await;
     let begin = Instant::now();
-    board.signal_keeper(Signal::SIGTERM);
-    assert!(board.keeper.wait().unwrap().success());
+    board.signal_supervisor(Signal::SIGTERM);
+    assert!(board.supervisor.wait().unwrap().success());
     assert_eq!(fs::read_to_string(proof).unwrap(), "bye\n");
     let took = begin.elapsed();
     assert!((900..10_000).contains(&took.as_millis()), "the grace period is 1 s, not {took:?}");
@@ -247,9 +247,9 @@ async fn a_graceful_shutdown_sends_containers_their_stop_signal() {
 #[tokio::test]
 async fn a_daemon_requests_shutdown_with_its_exit_code() {
     let mut board = Board::start_with(&["refuse"]);
-    assert_eq!(board.keeper.wait().unwrap().code(), Some(78));
+    assert_eq!(board.supervisor.wait().unwrap().code(), Some(78));
     let mut board = Board::start_with(&["end"]);
-    assert_eq!(board.keeper.wait().unwrap().code(), Some(0));
+    assert_eq!(board.supervisor.wait().unwrap().code(), Some(0));
 }
 
 #[tokio::test]

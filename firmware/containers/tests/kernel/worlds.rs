@@ -17,10 +17,10 @@ async fn a_node_with_the_unified_hierarchy_runs_containers() {
         mknod /tmp/kmsg c 1 11 && echo made; head -c1 /tmp/kmsg; head -c4 /dev/zero | wc -c; exit 3";
     let before = "mount -t cgroup2 none /sys/fs/cgroup;";
     let mut board = Board::start_within("-m", before, line);
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let id = ContainerId::from_random(1);
-    assert_eq!(ended(&keeper, id).await.code, 3);
-    let text = log(&keeper, id).await;
+    assert_eq!(ended(&supervisor, id).await.code, 3);
+    let text = log(&supervisor, id).await;
     for line in [
         "0::/\n",
         "cgroup.procs\n",
@@ -31,8 +31,8 @@ async fn a_node_with_the_unified_hierarchy_runs_containers() {
     ] {
         assert!(text.contains(line), "{line} in {text}");
     }
-    board.signal_keeper(Signal::SIGTERM);
-    assert!(board.keeper.wait().unwrap().success());
+    board.signal_supervisor(Signal::SIGTERM);
+    assert!(board.supervisor.wait().unwrap().success());
     // On a hybrid host the unified hierarchy is mounted in a subdirectory.
     let cgroup = board.layout.cgroup().strip_prefix("/").unwrap().to_owned();
     for root in ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"] {
@@ -45,20 +45,20 @@ async fn a_node_with_the_unified_hierarchy_runs_containers() {
 async fn an_exec_is_in_its_containers_unified_cgroup() {
     let before = "mount -t cgroup2 none /sys/fs/cgroup;";
     let mut board = Board::start_within("-m", before, "sleep 1000");
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let id = ContainerId::from_random(1);
     let is_running =
-        || keeper.list().iter().any(|it| matches!(it.state, ContainerState::Running { .. }));
+        || supervisor.list().iter().any(|it| matches!(it.state, ContainerState::Running { .. }));
     while !is_running() {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
     let (_, text) =
-        exec(&keeper, id, "cat /proc/self/cgroup; cat /sys/fs/cgroup/cgroup.procs").await;
+        exec(&supervisor, id, "cat /proc/self/cgroup; cat /sys/fs/cgroup/cgroup.procs").await;
     assert!(text.contains("0::/\n1\n"), "in the cgroup of PID 1: {text}");
     // `sleep` is PID 1, which ignores signals that it does not handle.
-    keeper.signal(id, 9).await.unwrap();
-    board.signal_keeper(Signal::SIGTERM);
-    assert!(board.keeper.wait().unwrap().success());
+    supervisor.signal(id, 9).await.unwrap();
+    board.signal_supervisor(Signal::SIGTERM);
+    assert!(board.supervisor.wait().unwrap().success());
     board.assert_clean().await;
 }
 
@@ -66,16 +66,16 @@ async fn an_exec_is_in_its_containers_unified_cgroup() {
 async fn a_supervisor_running_as_pid_1_reaps_everything() {
     let line = "sleep 1000 & (sleep 0.01 &) ; echo ready; sleep 1000";
     let mut board = Board::start_within("-pfm --mount-proc", "", line);
-    let keeper = board.connect().await;
+    let supervisor = board.connect().await;
     let id = ContainerId::from_random(1);
-    let keeper_pid = children_of(board.keeper.id())[0];
-    let status = fs::read_to_string(format!("/proc/{keeper_pid}/status")).unwrap();
+    let supervisor_pid = children_of(board.supervisor.id())[0];
+    let status = fs::read_to_string(format!("/proc/{supervisor_pid}/status")).unwrap();
     let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:")).unwrap();
     assert_eq!(numbers.split_whitespace().last(), Some("1"));
-    while log_or_nothing(&keeper, id).await != "ready\n" {
+    while log_or_nothing(&supervisor, id).await != "ready\n" {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
-    for child in children_of(keeper_pid) {
+    for child in children_of(supervisor_pid) {
         // A child is a zombie from its exit until the supervisor next runs.
         let (path, began) = (format!("/proc/{child}/status"), std::time::Instant::now());
         while fs::read_to_string(&path).is_ok_and(|status| status.contains("State:\tZ")) {
@@ -83,19 +83,19 @@ async fn a_supervisor_running_as_pid_1_reaps_everything() {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     }
-    let keeper_pid = Pid::from_raw(keeper_pid.try_into().unwrap());
-    kill(keeper_pid, Signal::SIGTERM).unwrap();
+    let supervisor_pid = Pid::from_raw(supervisor_pid.try_into().unwrap());
+    kill(supervisor_pid, Signal::SIGTERM).unwrap();
     // Signal again to skip the grace period: the shell is the container's PID 1 and ignores
     // SIGTERM.
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    let _ = kill(keeper_pid, Signal::SIGTERM);
-    assert!(board.keeper.wait().unwrap().success());
+    let _ = kill(supervisor_pid, Signal::SIGTERM);
+    assert!(board.supervisor.wait().unwrap().success());
     board.assert_clean().await;
 }
 
-async fn log_or_nothing(keeper: &bramble_containers::Keeper, id: ContainerId) -> String {
-    match keeper.list().is_empty() {
+async fn log_or_nothing(supervisor: &bramble_containers::Supervisor, id: ContainerId) -> String {
+    match supervisor.list().is_empty() {
         true => String::new(),
-        false => log(keeper, id).await,
+        false => log(supervisor, id).await,
     }
 }

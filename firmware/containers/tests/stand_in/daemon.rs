@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, ffi::OsString, path::PathBuf, process::ExitCode
 
 use bramble_cluster::{ContainerId, ContainerSpec, ResourceLimits};
 use bramble_containers::{
-    ContainerRequest, Keeper, NetworkMode, Owner, Privileges, Share, Sharing,
+    ContainerRequest, Supervisor, NetworkMode, Owner, Privileges, Share, Sharing,
 };
 
 /// `once SOCKET ROOTFS LINE`: starts only container 1, with a shell command.
@@ -15,12 +15,12 @@ pub(super) fn run_once(mut arguments: impl Iterator<Item = OsString>) -> ExitCod
     let line = arguments.next().and_then(|line| line.into_string().ok()).unwrap_or_default();
     let Ok(runtime) = tokio::runtime::Runtime::new() else { return ExitCode::FAILURE };
     runtime.block_on(async {
-        let Ok(keeper) = Keeper::connect(&socket).await else { return ExitCode::FAILURE };
+        let Ok(supervisor) = Supervisor::connect(&socket).await else { return ExitCode::FAILURE };
         let id = ContainerId::from_random(1);
-        if keeper.list().is_empty() {
-            if let Err(error) = keeper.create(request(id, rootfs, line)).await {
+        if supervisor.list().is_empty() {
+            if let Err(error) = supervisor.create(request(id, rootfs, line)).await {
                 eprintln!("{error:?}");
-            } else if let Err(error) = keeper.start(id).await {
+            } else if let Err(error) = supervisor.start(id).await {
                 eprintln!("{error:?}");
             }
         }
@@ -38,8 +38,8 @@ pub(super) fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let (count, lines): (u128, u128) = (number(), number());
     let Ok(runtime) = tokio::runtime::Runtime::new() else { return ExitCode::FAILURE };
     runtime.block_on(async {
-        let keeper = match Keeper::connect(&socket).await {
-            Ok(keeper) => keeper,
+        let supervisor = match Supervisor::connect(&socket).await {
+            Ok(supervisor) => supervisor,
             Err(error) => {
                 eprintln!("{error:?}");
                 return ExitCode::FAILURE;
@@ -47,7 +47,7 @@ pub(super) fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
         };
         for number in 1..=count {
             let id = ContainerId::from_random(number);
-            if keeper.list().iter().any(|status| status.id == id) {
+            if supervisor.list().iter().any(|status| status.id == id) {
                 continue;
             }
             // Spread the containers' starts and exits over the whole test.
@@ -56,8 +56,8 @@ pub(super) fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
                 "i=0; while [ $i -lt {lines} ]; do echo {number} line $i; i=$((i+1)); \
                  usleep 4000; done; exit $(({number} % 100))"
             );
-            let started = match keeper.create(request(id, rootfs.clone(), line)).await {
-                Ok(()) => keeper.start(id).await.map_err(|error| format!("{error:?}")),
+            let started = match supervisor.create(request(id, rootfs.clone(), line)).await {
+                Ok(()) => supervisor.start(id).await.map_err(|error| format!("{error:?}")),
                 Err(error) => Err(format!("{error:?}")),
             };
             if let Err(error) = started {

@@ -6,7 +6,7 @@ use std::{ffi::OsString, process::ExitCode, time::Duration};
 
 use bramble_containers::{
     Layout,
-    keeper::{self, KeeperEnd, KeeperOptions},
+    supervisor::{self, SupervisorEnd, SupervisorOptions},
     oci,
 };
 
@@ -41,14 +41,14 @@ fn keep(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let layout = Layout::new(next(), next(), next());
     let Ok(program) = std::env::current_exe() else { return ExitCode::FAILURE };
     let daemon = std::iter::once(program.into_os_string()).chain(arguments).collect();
-    let mut options = KeeperOptions::new(layout, daemon);
+    let mut options = SupervisorOptions::new(layout, daemon);
     options.daemon_grace = Duration::from_secs(2);
     options.longest_restart_delay = Duration::from_millis(100);
-    if let Some(patience) = std::env::var("PATIENCE_SECONDS").ok().and_then(|it| it.parse().ok()) {
-        options.daemon_patience = Duration::from_secs(patience);
+    if let Some(timeout) = std::env::var("PATIENCE_SECONDS").ok().and_then(|it| it.parse().ok()) {
+        options.daemon_timeout = Duration::from_secs(timeout);
     }
-    match keeper::run(options) {
-        Ok(KeeperEnd::Refused) => ExitCode::from(78),
+    match supervisor::run(options) {
+        Ok(SupervisorEnd::Refused) => ExitCode::from(78),
         Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("the keeper cannot begin: {error}: {:?}", std::error::Error::source(&error));

@@ -29,17 +29,17 @@ impl Subject {
         if let Kind::Standalone(container) = &self.kind {
             return Ok(control.engine.stop(container.id, signal, seconds).await?);
         }
-        let (keeper, id) = (control.engine.keeper(), self.state.run);
+        let (supervisor, id) = (control.engine.supervisor(), self.state.run);
         let grace = seconds.map(|it| u64::try_from(it).map_or(Duration::MAX, Duration::from_secs));
         let failed = |error: CallError| ControlError::internal(&error);
         if let Some(signal) = signal {
-            keeper.signal(id, signal).await.map_err(failed)?;
+            supervisor.signal(id, signal).await.map_err(failed)?;
             if timeout(grace.unwrap_or(GRACE), exit_code(control, id)).await.is_ok() {
                 return Ok(Change::Done);
             }
-            keeper.signal(id, SIGKILL).await.map_err(failed)?;
+            supervisor.signal(id, SIGKILL).await.map_err(failed)?;
         } else {
-            keeper.stop(id, grace).await.map_err(failed)?;
+            supervisor.stop(id, grace).await.map_err(failed)?;
         }
         exit_code(control, id).await;
         Ok(Change::Done)
@@ -51,7 +51,7 @@ impl Subject {
         if let Kind::Standalone(container) = &self.kind {
             return Ok(control.engine.kill(container.id, signal).await?);
         }
-        control.engine.keeper().signal(self.state.run, signal).await.map_err(|_| {
+        control.engine.supervisor().signal(self.state.run, signal).await.map_err(|_| {
             ControlError::Conflict(format!("cannot kill container: {}: it is not running", self.id))
         })?;
         if [SIGKILL, SIGTERM].contains(&signal) {
@@ -97,7 +97,7 @@ impl Subject {
             // The cluster must learn the exit status before the container is gone.
             sleep(REPORT_DELAY).await;
         }
-        let removed = control.engine.keeper().remove(self.state.run).await;
+        let removed = control.engine.supervisor().remove(self.state.run).await;
         removed.map_err(|error| ControlError::internal(&error))
     }
 
@@ -110,13 +110,13 @@ impl Subject {
         pauses: bool,
     ) -> Result<Digest, ControlError> {
         let rootfs = self.rootfs_name(control).await?;
-        let (keeper, run) = (control.engine.keeper(), self.running().ok().filter(|_| pauses));
+        let (supervisor, run) = (control.engine.supervisor(), self.running().ok().filter(|_| pauses));
         if let Some(run) = run {
-            keeper.pause(run, true).await.map_err(|error| ControlError::internal(&error))?;
+            supervisor.pause(run, true).await.map_err(|error| ControlError::internal(&error))?;
         }
         let image = control.images.commit(&rootfs, change, names).await;
         if let Some(run) = run
-            && let Err(error) = keeper.pause(run, false).await
+            && let Err(error) = supervisor.pause(run, false).await
         {
             tracing::warn!(%run, %error, "failed to unpause a container after a commit");
         }
@@ -128,9 +128,9 @@ impl Subject {
 
 /// Waits until a task's container has exited.
 fn exit_code(control: &Control, id: ContainerId) -> impl Future<Output = i32> + use<> {
-    let keeper = control.engine.keeper().clone();
+    let supervisor = control.engine.supervisor().clone();
     async move {
-        match keeper.wait(id).await {
+        match supervisor.wait(id).await {
             Some(ContainerState::Exited(exit)) => exit.code,
             Some(_) => 127,
             None => 0,

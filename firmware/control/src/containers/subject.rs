@@ -41,7 +41,7 @@ impl Subject {
     /// Finds a container by its ID, its name or a unique prefix of its ID. A slot (`web.2`) names
     /// its latest container on this node.
     pub fn find(control: &Control, name: &str) -> Result<Self, ControlError> {
-        let (plain, layout) = (name.trim_start_matches('/'), control.engine.keeper().layout());
+        let (plain, layout) = (name.trim_start_matches('/'), control.engine.supervisor().layout());
         let standalone = control.engine.find(name);
         // A name such as `db` is also the prefix of an ID.
         if !standalone.as_ref().is_ok_and(|it| it.name.trim_start_matches('/') == plain)
@@ -90,7 +90,7 @@ impl Subject {
 
     /// All containers on this node.
     pub fn all(control: &Control) -> Vec<Self> {
-        let layout = control.engine.keeper().layout();
+        let layout = control.engine.supervisor().layout();
         let tasks = control.containers.list().into_iter().map(|it| Self::task(layout, it));
         control.engine.list().into_iter().map(Self::standalone).chain(tasks).collect()
     }

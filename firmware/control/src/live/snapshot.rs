@@ -55,8 +55,8 @@ pub(super) fn render(before: &View, control: &Control) -> View {
     for pending in nodes::pending::list(control) {
         put(format!("applicant {}", pending.id), text(&pending));
     }
-    for (node, vitals) in (control.cluster.vitals)() {
-        put(format!("readings {node}"), text(&readings(&vitals)));
+    for (node, sensor_readings) in (control.cluster.sensor_readings)() {
+        put(format!("readings {node}"), text(&readings(&sensor_readings)));
     }
     let mut urls = bramble_planner::ingress::urls(&state);
     for service in state.services().values() {

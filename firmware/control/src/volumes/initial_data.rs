@@ -19,7 +19,7 @@ pub async fn receive(
 ) -> Result<SuppliedData, ControlError> {
     primary::check_name(control, name)?;
     control.cluster.state().check_volume_unlocked(name)?;
-    let arriving = control.engine.keeper().begin_migration(name).await;
+    let arriving = control.engine.supervisor().begin_migration(name).await;
     let arriving = arriving.map_err(|error| ControlError::Conflict(chain(&error)))?;
     let arriving = arriving
         .ok_or_else(|| ControlError::BadRequest(format!("invalid volume name `{name}`")))?;

@@ -64,7 +64,7 @@ pub async fn receive(
     name: &str,
     stream: impl Read + Send + 'static,
 ) -> Result<Received, ControlError> {
-    let arriving = control.engine.keeper().begin_migration(name).await;
+    let arriving = control.engine.supervisor().begin_migration(name).await;
     let arriving = arriving.map_err(|error| ControlError::Conflict(chain(&error)))?;
     let arriving = arriving
         .ok_or_else(|| ControlError::BadRequest(format!("invalid volume name `{name}`")))?;
@@ -88,8 +88,8 @@ pub async fn withdraw(control: &Control, name: &str) -> Result<(), ControlError>
     {
         return Ok(());
     }
-    let (keeper, removed) = (control.engine.keeper().clone(), name.to_owned());
-    let removed = on_thread(move || keeper.remove_arrival(&removed)).await?;
+    let (supervisor, removed) = (control.engine.supervisor().clone(), name.to_owned());
+    let removed = on_thread(move || supervisor.remove_arrival(&removed)).await?;
     if removed.map_err(|error| ControlError::internal(&error))? {
         emit(control, "destroy", name);
     }

@@ -16,7 +16,7 @@ fn engine(folder: &TempDir) -> Engine {
     let links = ContainerLinks::new(folder.path().join("links"));
     let around: LookAround = Arc::new(Surroundings::default);
     let networks = Networks::open(layout.data_dir(), layout.run_dir(), &links, around).unwrap();
-    Engine::open(Options { keeper: Keeper::absent(layout), images, networks }).unwrap()
+    Engine::open(Options { supervisor: Supervisor::absent(layout), images, networks }).unwrap()
 }
 
 fn container(first_digits: &str) -> Container {

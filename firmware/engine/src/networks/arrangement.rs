@@ -13,7 +13,7 @@ use super::{
     listeners::listens,
     ports::TakenPorts,
     taken_addresses,
-    wishes::{WantedPlace, Wishes},
+    request::{WantedPlace, NetworkRequest},
 };
 
 /// A container's request to join its networks.
@@ -26,7 +26,7 @@ pub(crate) struct Joining {
     /// The DNS names, in order: container name, short ID, hostname.
     pub(crate) names: Vec<String>,
     /// The requested endpoints and ports.
-    pub(crate) wishes: Wishes,
+    pub(crate) request: NetworkRequest,
     /// The upstream DNS servers; empty selects the host's.
     pub(crate) resolvers: Vec<IpAddr>,
 }
@@ -81,7 +81,7 @@ impl Board<'_> {
         before: Option<&LinkedContainer>,
     ) -> Result<LinkedContainer, JoinError> {
         let mut found: Vec<(Found<'_>, &WantedPlace)> = Vec::new();
-        for place in &container.wishes.places {
+        for place in &container.request.places {
             let network = self.network(&place.network)?;
             // The same network may be listed by both name and ID.
             if !found.iter().any(|(known, _)| known.id() == network.id()) {
@@ -95,7 +95,7 @@ impl Board<'_> {
         });
         let mut linked = LinkedContainer {
             resolvers: container.resolvers.clone(),
-            asked_hardware: container.wishes.hardware,
+            asked_hardware: container.request.hardware,
             ..LinkedContainer::default()
         };
         let taken = taken_addresses(self.others);
@@ -171,7 +171,7 @@ impl Board<'_> {
         }
         let ports = self.others.values().flat_map(|other| other.ports.iter().copied());
         let mut taken = TakenPorts::new(ports, self.map, self.node);
-        let ports = taken.take(&container.wishes.ports, &ips, listens);
+        let ports = taken.take(&container.request.ports, &ips, listens);
         let name = container.names.first().cloned().unwrap_or_default();
         ports.map_err(|source| JoinError::Port { container: name, source })
     }

@@ -45,7 +45,7 @@ impl Networks {
     /// Builds a container's request for its overlay networks.
     pub(super) async fn guest(&self, container: &Joining) -> Result<Option<Guest>, JoinError> {
         let mut places = Vec::new();
-        let wanted = container.wishes.places.iter();
+        let wanted = container.request.places.iter();
         for place in wanted.filter(|place| self.find(&place.network).is_none()) {
             let Some((network, mapped)) = self.0.guests.network(&place.network).await else {
                 return Err(JoinError::Unknown { name: place.network.clone() });

@@ -18,7 +18,7 @@ use tokio::{
 use super::JoinError;
 
 /// The timeout for address assignment, long enough for an election.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a new network may take to propagate to all nodes.
 const LATE: Duration = Duration::from_secs(2);
 /// The delay before a proposal is repeated.
@@ -63,9 +63,9 @@ impl Guests {
     pub(super) async fn network(&self, name: &str) -> Option<(NetworkId, MappedNetwork)> {
         let mut heard = self.heard.subscribe();
         let is_member = heard.borrow().map.generation != Generation::default();
-        let patience = if is_member { LATE } else { Duration::ZERO };
+        let time_limit = if is_member { LATE } else { Duration::ZERO };
         let known = heard.wait_for(|heard| heard.network(name).is_some());
-        drop(timeout(patience, known).await);
+        drop(timeout(time_limit, known).await);
         self.known(name)
     }
 
@@ -99,7 +99,7 @@ impl Guests {
                 }
             }
         };
-        match timeout(PATIENCE, answer).await {
+        match timeout(TIMEOUT, answer).await {
             Ok(answer) => answer,
             Err(_) => {
                 let reason = match self.heard.borrow().silence.as_str() {

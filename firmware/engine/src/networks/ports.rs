@@ -8,7 +8,7 @@ use std::{
 use bramble_cluster::{DASHBOARD_PORT, NetworkMap, NodeId, PortProtocol, PublishMode};
 use bramble_network::BoardPort;
 
-use super::wishes::WantedPort;
+use super::request::WantedPort;
 
 /// The range for automatically assigned ports: Linux's ephemeral range.
 const ANY: (u16, u16) = (32_768, 60_999);

@@ -93,16 +93,16 @@ impl Order<'_> {
         if self.seen.len() >= ORDER_MAX || !self.seen.insert(name.to_owned()) {
             return;
         }
-        for wish in module.before.iter().flat_map(|wish| self.index.named(wish)) {
-            self.add(&wish, true);
+        for request in module.before.iter().flat_map(|request| self.index.named(request)) {
+            self.add(&request, true);
         }
         for need in module.needs.iter().rev() {
             self.add(need, is_soft);
         }
         let path = module.path.clone();
         self.steps.push(Step { name: name.to_owned(), path, is_soft });
-        for wish in module.after.iter().flat_map(|wish| self.index.named(wish)) {
-            self.add(&wish, true);
+        for request in module.after.iter().flat_map(|request| self.index.named(request)) {
+            self.add(&request, true);
         }
     }
 }
@@ -121,8 +121,8 @@ fn add_soft(modules: &mut BTreeMap<String, Module>, line: &str) {
         match word {
             "pre:" => is_before = true,
             "post:" => is_before = false,
-            wish if is_before => module.before.push(wish.to_owned()),
-            wish => module.after.push(wish.to_owned()),
+            request if is_before => module.before.push(request.to_owned()),
+            request => module.after.push(request.to_owned()),
         }
     }
 }

@@ -36,19 +36,19 @@ fn the_cpu_thermal_zone_is_preferred() {
 fn missing_sensors_do_not_prevent_a_reading() {
     let (root, sources) = machine(&[("proc/meminfo", "MemTotal: 100 kB\nMemAvailable: 40 kB\n")]);
     let mut sensors = Sensors::new(sources, root.path().to_owned());
-    let vitals = sensors.read();
-    assert_eq!((vitals.memory_used_bytes, vitals.memory_total_bytes), (61_440, 102_400));
-    assert_eq!((vitals.cpu_permille, vitals.temperature_millicelsius), (0, None));
-    assert!(vitals.disk_total_bytes >= vitals.disk_used_bytes);
+    let readings = sensors.read();
+    assert_eq!((readings.memory_used_bytes, readings.memory_total_bytes), (61_440, 102_400));
+    assert_eq!((readings.cpu_permille, readings.temperature_millicelsius), (0, None));
+    assert!(readings.disk_total_bytes >= readings.disk_used_bytes);
 }
 
 #[test]
 fn this_machine_has_memory_a_disk_and_an_uptime() {
     let mut sensors = Sensors::new(Sources::default(), std::env::temp_dir());
-    let vitals = sensors.read();
-    assert!(vitals.memory_total_bytes > vitals.memory_used_bytes && vitals.memory_used_bytes > 0);
-    assert!(vitals.disk_total_bytes > 0 && vitals.cpu_permille <= 1000);
-    assert!(!vitals.uptime.is_zero());
+    let readings = sensors.read();
+    assert!(readings.memory_total_bytes > readings.memory_used_bytes && readings.memory_used_bytes > 0);
+    assert!(readings.disk_total_bytes > 0 && readings.cpu_permille <= 1000);
+    assert!(!readings.uptime.is_zero());
 }
 
 #[test]

@@ -21,28 +21,28 @@ async fn frames_round_trip_and_eof_between_frames_is_clean() {
     send(&mut here, &mut buffer, &Reply::Chunk(b"abc")).await.unwrap();
     assert_eq!(buffer[..4], [0, 0, 0, 5]);
     drop(here);
-    let patience = std::time::Duration::from_secs(1);
-    assert!(receive(&mut there, &mut buffer, patience).await.unwrap());
+    let timeout = std::time::Duration::from_secs(1);
+    assert!(receive(&mut there, &mut buffer, timeout).await.unwrap());
     assert_eq!(postcard::from_bytes::<Reply>(&buffer).unwrap(), Reply::Chunk(b"abc"));
-    assert!(!receive(&mut there, &mut buffer, patience).await.unwrap());
+    assert!(!receive(&mut there, &mut buffer, timeout).await.unwrap());
 }
 
 #[tokio::test]
 async fn oversized_late_and_truncated_frames_are_rejected() {
     use tokio::io::AsyncWriteExt;
-    let patience = std::time::Duration::from_millis(50);
+    let timeout = std::time::Duration::from_millis(50);
     let mut buffer = Vec::new();
     let (mut here, mut there) = tokio::io::duplex(64);
     let length = u32::try_from(FRAME_BYTES + 1).unwrap();
     here.write_all(&length.to_be_bytes()).await.unwrap();
-    let error = receive(&mut there, &mut buffer, patience).await.unwrap_err();
+    let error = receive(&mut there, &mut buffer, timeout).await.unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
     assert!(buffer.capacity() < FRAME_BYTES, "no buffer was allocated");
-    let error = receive(&mut there, &mut buffer, patience).await.unwrap_err();
+    let error = receive(&mut there, &mut buffer, timeout).await.unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
     here.write_all(&[0, 0, 0, 9, 1]).await.unwrap();
     drop(here);
-    let error = receive(&mut there, &mut buffer, patience).await.unwrap_err();
+    let error = receive(&mut there, &mut buffer, timeout).await.unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::UnexpectedEof);
 }
 

@@ -13,7 +13,7 @@ use openraft::{RaftLogReader as _, storage::RaftStateMachine as _};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
-    Consensus, END_PATIENCE, StartError, era,
+    Consensus, END_TIMEOUT, StartError, era,
     folder::{self, Opened},
     snapshot::{Head, Image},
     space::Space,
@@ -71,7 +71,7 @@ impl Consensus {
     /// Returns `false` and changes nothing if the log never received enough of the state.
     async fn rewrite(&self) -> Result<bool, StartError> {
         let _lifecycle = self.inner.lifecycle.lock().await;
-        if !self.end(END_PATIENCE).await {
+        if !self.end(END_TIMEOUT).await {
             return Err(StartError::Restore { reason: "the Raft log is still in use".to_owned() });
         }
         let failed = |error: io::Error| StartError::Restore { reason: error.to_string() };

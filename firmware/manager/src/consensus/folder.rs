@@ -26,7 +26,7 @@ pub(super) const FILLING_FILE: &str = "filling";
 pub(super) const SUCCESSOR_FILE: &str = "successor";
 
 /// The extension of the staging directory during re-encryption.
-const ANEW: &str = "anew";
+const STAGING_EXTENSION: &str = "anew";
 
 /// The contents of an opened directory.
 pub(super) struct Opened {
@@ -80,42 +80,42 @@ pub(super) fn is_there(path: &Path) -> Result<bool, LogError> {
 
 /// Reads the autolock file, if any, and cleans up after an interrupted re-encryption.
 pub(super) fn lock(folder: &Path) -> Result<Option<LockFile>, LogError> {
-    remove(&folder.with_extension(ANEW))?;
+    remove(&folder.with_extension(STAGING_EXTENSION))?;
     lock_file::read(folder)
 }
 
 /// Atomically re-encrypts the log and snapshot and replaces or removes the autolock file. Both must
 /// be closed.
-pub(super) fn seal_anew(
+pub(super) fn reencrypt(
     folder: &Path,
     (old, new): &(DiskKey, DiskKey),
     lock: Option<&[u8]>,
 ) -> Result<(), StartError> {
-    let anew = folder.with_extension(ANEW);
-    remove(&anew)?;
+    let staging = folder.with_extension(STAGING_EXTENSION);
+    remove(&staging)?;
     for part in [LOG_FOLDER, SNAPSHOT_FOLDER] {
-        for folder in [folder.join(part), anew.join(part)] {
+        for folder in [folder.join(part), staging.join(part)] {
             let refused = |source| LogError::File { action: "make", path: folder.clone(), source };
             fs::create_dir_all(&folder).map_err(refused)?;
         }
     }
-    let parts = |part: &str| (folder.join(part), anew.join(part));
+    let parts = |part: &str| (folder.join(part), staging.join(part));
     let ((log, new_log), (snapshot, new_snapshot)) = (parts(LOG_FOLDER), parts(SNAPSHOT_FOLDER));
-    segment::seal_anew(&log, &new_log, (old, new))?;
-    snapshot::seal_anew(&snapshot, &new_snapshot, (old, new))?;
+    segment::reencrypt(&log, &new_log, (old, new))?;
+    snapshot::reencrypt(&snapshot, &new_snapshot, (old, new))?;
     if let Some(lock) = lock {
-        lock_file::write(&anew, lock)?;
+        lock_file::write(&staging, lock)?;
     }
-    for made in [&new_log, &new_snapshot, &anew] {
+    for made in [&new_log, &new_snapshot, &staging] {
         sync_folder(made)?;
     }
     let refused = |source| LogError::File { action: "replace", path: folder.to_owned(), source };
-    let exchanged = renameat_with(CWD, anew.as_path(), CWD, folder, RenameFlags::EXCHANGE);
+    let exchanged = renameat_with(CWD, staging.as_path(), CWD, folder, RenameFlags::EXCHANGE);
     exchanged.map_err(|error| refused(error.into()))?;
     if let Some(above) = folder.parent() {
         sync_folder(above)?;
     }
-    Ok(remove(&anew)?)
+    Ok(remove(&staging)?)
 }
 
 /// Removes a directory recursively if it exists.

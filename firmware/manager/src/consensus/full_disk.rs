@@ -28,7 +28,7 @@ const SUCCESSORS_ROOM: u64 = 2 * LEADERS_ROOM;
 /// The part of the reserve kept for votes and membership changes.
 const VOTES_ROOM: u64 = 512 * 1024;
 /// Timeout for querying a manager's free space.
-const ASK_PATIENCE: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Minimum and maximum backoff between this node's leadership transfers. Constant leader changes
 /// are worse than a cluster that cannot grow.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
@@ -110,7 +110,7 @@ impl Consensus {
             let links = self.inner.links.clone();
             async move {
                 let asked = links.ask(voter, Lane::Control, Request::Room);
-                match timeout(ASK_PATIENCE, asked).await {
+                match timeout(REQUEST_TIMEOUT, asked).await {
                     Ok(Ok(Reply::Room(free))) => Some((voter, free)),
                     _ => None,
                 }

@@ -27,9 +27,9 @@ use crate::consensus::{
 };
 
 /// Timeout for the first dial.
-const DIAL_PATIENCE: Duration = Duration::from_millis(500);
+const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for later dials. Longer, because abandoned handshakes only add load to a busy node.
-const REDIAL_PATIENCE: Duration = Duration::from_secs(2);
+const REDIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Idle time before a ping while a response is due.
 const PING_AFTER: Duration = Duration::from_millis(200);
 /// Idle time before the link closes while a response is due.
@@ -120,7 +120,7 @@ impl Links {
 
     /// Opens a dedicated connection.
     pub(crate) async fn dial(&self, node: NodeId) -> Result<BoxedStream, LinkError> {
-        dial(&self.dial, node, REDIAL_PATIENCE)
+        dial(&self.dial, node, REDIAL_TIMEOUT)
             .await
             .map_err(|reason| LinkError::Unreachable { node, reason })
     }
@@ -164,12 +164,12 @@ impl Links {
     }
 }
 
-async fn dial(dial: &Dial, node: NodeId, patience: Duration) -> Result<BoxedStream, String> {
+async fn dial(dial: &Dial, node: NodeId, time_limit: Duration) -> Result<BoxedStream, String> {
     let peer = Peer { id: node, addresses: Vec::new() };
-    match timeout(patience, dial(peer)).await {
+    match timeout(time_limit, dial(peer)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no response within {patience:?}")),
+        Err(_) => Err(format!("no response within {time_limit:?}")),
     }
 }
 
@@ -186,8 +186,8 @@ impl LinkTask {
     async fn run(mut self) {
         let mut pause = FIRST_PAUSE;
         while let Some(first) = self.queue.recv().await {
-            let patience = if pause == FIRST_PAUSE { DIAL_PATIENCE } else { REDIAL_PATIENCE };
-            match dial(&self.dial, self.node, patience).await {
+            let timeout = if pause == FIRST_PAUSE { DIAL_TIMEOUT } else { REDIAL_TIMEOUT };
+            match dial(&self.dial, self.node, timeout).await {
                 Ok(stream) => {
                     pause = FIRST_PAUSE;
                     let reason = self.serve(stream, first).await.unwrap_or_else(|it| it);

@@ -12,7 +12,7 @@ use bramble_peering::{DiskKey, LogSecret};
 use bramble_threads::spawn_blocking;
 
 use super::{
-    Consensus, END_PATIENCE, StartError, folder,
+    Consensus, END_TIMEOUT, StartError, folder,
     lock_file::{self, Integrity},
 };
 
@@ -94,7 +94,7 @@ impl Consensus {
                 self.set_seal(Some((secret, key.clone())));
                 Ok(())
             }
-            _ => self.seal_anew(wanted).await,
+            _ => self.reencrypt(wanted).await,
         }
     }
 
@@ -108,7 +108,7 @@ impl Consensus {
         self.seal().lock.as_ref().map(|(_, key)| key) == wanted
     }
 
-    async fn seal_anew(&self, wanted: Option<&UnlockKey>) -> Result<(), StartError> {
+    async fn reencrypt(&self, wanted: Option<&UnlockKey>) -> Result<(), StartError> {
         let restore = |reason: &str| StartError::Restore { reason: reason.to_owned() };
         let draw = |key: &UnlockKey| {
             let secret =
@@ -126,7 +126,7 @@ impl Consensus {
                 return Err(StartError::Closing);
             }
             let was_running = self.running().is_some();
-            let sealed = match self.end(END_PATIENCE).await {
+            let sealed = match self.end(END_TIMEOUT).await {
                 true => self.write_sealed(lock).await,
                 false => Err(restore("the Raft log is still in use")),
             };
@@ -144,7 +144,7 @@ impl Consensus {
         let after = Seal { lock, ..before.clone() };
         let file = after.lock.as_ref().map(|(secret, key)| secret.lock(key));
         let keys = (before.key(), after.key());
-        let written = spawn_blocking(move || folder::seal_anew(&folder, &keys, file.as_deref()));
+        let written = spawn_blocking(move || folder::reencrypt(&folder, &keys, file.as_deref()));
         written.await.map_err(|error| StartError::Restore { reason: error.to_string() })??;
         self.set_seal(after.lock);
         Ok(())

@@ -15,7 +15,7 @@ use crate::{
     consensus::{
         Inner, Raft,
         log::Log,
-        reachability::{LEADERS_PATIENCE, OTHERS_PATIENCE},
+        reachability::{LEADER_TIMEOUT, PEER_TIMEOUT},
         standby,
         timing::QUORUM_TIMEOUT,
         types::Types,
@@ -118,8 +118,8 @@ impl Observer {
             Some(followed) => Some(followed.leader),
             None => leads.then_some(me),
         };
-        let patience = if leads { LEADERS_PATIENCE } else { OTHERS_PATIENCE };
-        let mut reachable = inner.reachability.among(&voters, patience);
+        let timeout = if leads { LEADER_TIMEOUT } else { PEER_TIMEOUT };
+        let mut reachable = inner.reachability.among(&voters, timeout);
         reachable.extend(voters.get(&me));
         let has_applied_its_own =
             metrics.last_applied.is_some_and(|id| id.leader_id.term == metrics.current_term);

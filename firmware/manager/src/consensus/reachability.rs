@@ -9,9 +9,9 @@ use std::{
 use bramble_cluster::NodeId;
 
 /// How long a manager may miss heartbeats before the leader counts it as unreachable.
-pub(crate) const LEADERS_PATIENCE: Duration = Duration::from_millis(600);
+pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_millis(600);
 /// The same limit for other nodes, which contact each other only during elections.
-pub(crate) const OTHERS_PATIENCE: Duration = Duration::from_millis(1_200);
+pub(crate) const PEER_TIMEOUT: Duration = Duration::from_millis(1_200);
 
 /// The time of the last message from each peer.
 #[derive(Debug, Clone, Default)]

@@ -41,7 +41,7 @@ use crate::consensus::{
 /// Maximum concurrent requests per connection.
 const REQUESTS: usize = 64;
 /// Idle timeout while receiving a snapshot.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(10);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Each handler sends its own reply. A writer task would wake a second thread on every heartbeat.
 type Answers = Mutex<Sender<WriteHalf<BoxedStream>>>;
@@ -300,7 +300,7 @@ impl Consensus {
         // Buffered in memory, because it contains the cluster's secrets.
         let mut received = Vec::new();
         while (received.len() as u64) < offer.bytes {
-            let ask = timeout(SNAPSHOT_PATIENCE, receiver.receive::<Ask>()).await??;
+            let ask = timeout(SNAPSHOT_TIMEOUT, receiver.receive::<Ask>()).await??;
             match ask {
                 Some(Ask::Chunk(chunk)) => {
                     self.inner.reachability.heard_from(peer);

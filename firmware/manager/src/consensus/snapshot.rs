@@ -242,7 +242,7 @@ impl SnapshotFolder {
 }
 
 /// Copies the snapshot, if any, to another directory under a new key.
-pub(crate) fn seal_anew(
+pub(crate) fn reencrypt(
     from: &Path,
     to: &Path,
     (old, new): (&DiskKey, &DiskKey),

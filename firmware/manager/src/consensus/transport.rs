@@ -36,7 +36,7 @@ use crate::consensus::{
 };
 
 /// Timeout for a snapshot transfer that makes no progress.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(10);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Ping interval while the receiver installs a snapshot.
 const SNAPSHOT_PING: Duration = Duration::from_secs(1);
 /// Pauses between attempts to replicate to a peer that cannot be reached. Short, because links
@@ -89,13 +89,13 @@ impl Client {
         &self,
         lane: Lane,
         request: Request,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Reply, RPCError<Types>> {
-        let reply = match timeout(patience, self.links.ask(self.peer, lane, request)).await {
+        let reply = match timeout(time_limit, self.links.ask(self.peer, lane, request)).await {
             Ok(Ok(reply)) => reply,
             Ok(Err(LinkError::Unreachable { reason, .. })) => return Err(unreachable(&reason)),
             Ok(Err(LinkError::Broken { reason, .. })) => return Err(broken(&reason)),
-            Err(_) => return Err(broken(&format!("no reply within {patience:?}"))),
+            Err(_) => return Err(broken(&format!("no reply within {time_limit:?}"))),
         };
         match reply {
             Reply::NotAVoter(dismissal) => {
@@ -116,7 +116,7 @@ impl Client {
         &self,
         rpc: VoteRequest<Types>,
         is_real: bool,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let candidacy = Candidacy {
             ballot: rpc.vote.into(),
@@ -124,7 +124,7 @@ impl Client {
             is_handover: rpc.leadership_transfer,
         };
         let request = if is_real { Request::Vote(candidacy) } else { Request::PreVote(candidacy) };
-        match self.ask(Lane::Control, request, patience).await? {
+        match self.ask(Lane::Control, request, timeout).await? {
             Reply::Voted(voted) => {
                 let last = voted.last.map(LogId::from);
                 Ok(VoteResponse::new(Vote::from(voted.ballot), last, voted.is_granted))
@@ -171,7 +171,7 @@ impl RaftNetworkV2<Types> for Client {
         rpc: AppendEntriesRequest<Types>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let (lane, patience) = if rpc.entries.is_empty() {
+        let (lane, timeout) = if rpc.entries.is_empty() {
             let without_quorum = self.view.quorum_age().unwrap_or_default();
             if without_quorum.as_millis() / QUIET.as_millis() % 2 == 1 {
                 return Err(unreachable("no quorum: heartbeats are paused to allow an election"));
@@ -188,7 +188,7 @@ impl RaftNetworkV2<Types> for Client {
             quorum_age: self.view.quorum_age(),
             is_voter: self.view.is_voter(self.peer),
         };
-        match self.ask(lane, Request::Append(append), patience).await? {
+        match self.ask(lane, Request::Append(append), timeout).await? {
             Reply::Appended(appended) => Ok(match appended {
                 Appended::All => AppendEntriesResponse::Success,
                 Appended::UpTo(position) => {
@@ -275,13 +275,13 @@ async fn transfer(
     file: &SnapshotFile,
 ) -> io::Result<Reply> {
     let stalled = || io::Error::new(io::ErrorKind::TimedOut, "the snapshot transfer stalled");
-    timeout(SNAPSHOT_PATIENCE, sender.send(&Ask::Request(0, Request::Snapshot(offer))))
+    timeout(SNAPSHOT_TIMEOUT, sender.send(&Ask::Request(0, Request::Snapshot(offer))))
         .await
         .map_err(|_| stalled())??;
     let reader = file.clone();
     let bytes = bramble_threads::spawn_blocking(move || reader.bytes()).await;
     for chunk in bytes.map_err(io::Error::other)??.chunks(CHUNK_BYTES) {
-        timeout(SNAPSHOT_PATIENCE, sender.send(&Ask::Chunk(chunk.to_vec())))
+        timeout(SNAPSHOT_TIMEOUT, sender.send(&Ask::Chunk(chunk.to_vec())))
             .await
             .map_err(|_| stalled())??;
     }
@@ -292,7 +292,7 @@ async fn transfer(
             Ok(Ok(Some(Answer::Pong))) => silence = Duration::ZERO,
             Ok(Ok(None)) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(Err(error)) => return Err(error),
-            Err(_) if silence >= SNAPSHOT_PATIENCE => return Err(stalled()),
+            Err(_) if silence >= SNAPSHOT_TIMEOUT => return Err(stalled()),
             Err(_) => {
                 silence += SNAPSHOT_PING;
                 sender.send(&Ask::Ping).await?;

@@ -33,7 +33,7 @@ use tokio::time::{Instant, timeout};
 use crate::{
     Leadership,
     consensus::{
-        Consensus, END_PATIENCE, Events, Inner, Running, StartError, close, folder,
+        Consensus, END_TIMEOUT, Events, Inner, Running, StartError, close, folder,
         link::Lane,
         local_view::Event,
         types::{Ballot, Position, Types, Voter},
@@ -42,17 +42,17 @@ use crate::{
 };
 
 /// Timeout for new voters to catch up.
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(10);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A new voter may lag this many entries when it begins to vote.
 const CATCH_UP_ITEMS: u64 = 50;
 /// Timeout for committing a membership change.
-const AGREE_PATIENCE: Duration = Duration::from_secs(5);
+const AGREE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A change that is not retried within this time is abandoned.
 const GIVEN_UP: Duration = Duration::from_secs(5);
 /// Timeout for a leadership transfer.
-const HAND_OVER_PATIENCE: Duration = Duration::from_millis(700);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(700);
 /// Timeout for notifying a removed node.
-const DISMISS_PATIENCE: Duration = Duration::from_secs(1);
+const REMOVAL_NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node that its own log shows as removed waits for a leader to contradict that.
 const SILENCE: Duration = Duration::from_secs(2);
 /// How often a node checks its log for its own removal.
@@ -160,7 +160,7 @@ impl Consensus {
         if self.hand_over(successor).await.is_ok() {
             let handed =
                 leadership.wait_for(|it| it.leader.is_some_and(|it| it != self.inner.node));
-            if timeout(HAND_OVER_PATIENCE, handed).await.is_err() {
+            if timeout(HAND_OVER_TIMEOUT, handed).await.is_err() {
                 tracing::debug!(%successor, "leadership transfer timed out");
             }
         }
@@ -170,7 +170,7 @@ impl Consensus {
         &self,
         change: impl Future<Output = Result<T, RaftError<Types, ClientWriteError<Types>>>>,
     ) -> Result<(), VotersError> {
-        match timeout(AGREE_PATIENCE, change).await {
+        match timeout(AGREE_TIMEOUT, change).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => {
                 Err(VotersError::NotLeader)
@@ -198,7 +198,7 @@ impl Consensus {
                 matched.is_some_and(|id| id.index >= goal)
             })
         });
-        match timeout(CATCH_UP_PATIENCE, caught_up).await {
+        match timeout(CATCH_UP_TIMEOUT, caught_up).await {
             Ok(Ok(metrics)) if metrics.replication.is_some() => Ok(()),
             Ok(_) => Err(VotersError::NotLeader),
             Err(_) => Err(VotersError::Lagging { nodes: newcomers.clone() }),
@@ -219,7 +219,7 @@ impl Consensus {
             let links = self.inner.links.clone();
             bramble_threads::spawn(async move {
                 let request = Request::Dismiss(Dismissal { since });
-                let told = timeout(DISMISS_PATIENCE, links.ask(node, Lane::Control, request)).await;
+                let told = timeout(REMOVAL_NOTICE_TIMEOUT, links.ask(node, Lane::Control, request)).await;
                 if !matches!(told, Ok(Ok(_))) {
                     tracing::debug!(%node, "failed to notify a node of its demotion");
                 }
@@ -286,7 +286,7 @@ impl Consensus {
             bramble_threads::spawn(async move {
                 let question = Candidacy { ballot, last: None, is_handover: false };
                 let asked = links.ask(voter, Lane::Control, Request::PreVote(question));
-                if let Ok(Ok(Reply::NotAVoter(dismissal))) = timeout(DISMISS_PATIENCE, asked).await
+                if let Ok(Ok(Reply::NotAVoter(dismissal))) = timeout(REMOVAL_NOTICE_TIMEOUT, asked).await
                 {
                     view.report(Event::Dismissed(voter, dismissal));
                 }
@@ -301,7 +301,7 @@ impl Consensus {
         let lifecycle = self.inner.lifecycle.lock().await;
         let Some(log) = self.stop().await else { return Ok(()) };
         let has_grown = log.ends().1.map(|last| last.index) > judged;
-        if !close(log, END_PATIENCE).await {
+        if !close(log, END_TIMEOUT).await {
             let reason = "the log of a node that is no manager any more is still in use".to_owned();
             return Err(StartError::Restore { reason });
         }

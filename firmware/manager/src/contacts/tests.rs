@@ -23,7 +23,7 @@ fn contact(contacts: &Contacts) -> Contact {
 fn a_node_is_connected_until_its_session_ends() {
     let contacts = contacts();
     let (entry, _replaced) = contacts.open(1, (NODE, 7), at(1_100)).expect("opens");
-    entry.heard(at(1_300), Some(Vitals { cpu_permille: 5, ..Vitals::default() }));
+    entry.heard(at(1_300), Some(SensorReadings { cpu_permille: 5, ..SensorReadings::default() }));
     entry.heard(at(1_200), None);
     assert_eq!(
         contact(&contacts),
@@ -34,7 +34,7 @@ fn a_node_is_connected_until_its_session_ends() {
         contact(&contacts),
         Contact { last_heard: at(1_300), is_connected: false, is_leaving: false }
     );
-    assert_eq!(contacts.vitals()[&NODE].cpu_permille, 5);
+    assert_eq!(contacts.sensor_readings()[&NODE].cpu_permille, 5);
 }
 
 #[test]

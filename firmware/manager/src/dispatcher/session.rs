@@ -264,8 +264,8 @@ impl Session {
         self.silent_at = Instant::now() + SILENCE;
         let now = self.context.consensus.now();
         match message {
-            NodeMessage::Heartbeat { number, vitals } => {
-                self.contact.heard(now, vitals);
+            NodeMessage::Heartbeat { number, sensor_readings } => {
+                self.contact.heard(now, sensor_readings);
                 // The response confirms the node's assignment, so send pending changes first.
                 if self.context.consensus.state.has_changed().unwrap_or(false) {
                     self.state_changed().await?;

@@ -217,7 +217,7 @@ async fn a_nodes_own_reports_cause_no_new_assignment() {
     node.send(NodeMessage::Reports { sequence: 1, reports: reports(&ids, TaskState::Running) })
         .await;
     assert_eq!(node.receive().await, LeaderMessage::ReportsTaken { sequence: 1 });
-    node.send(NodeMessage::Heartbeat { number: 1, vitals: None }).await;
+    node.send(NodeMessage::Heartbeat { number: 1, sensor_readings: None }).await;
     let answer = node.receive().await;
     assert!(matches!(answer, LeaderMessage::HeartbeatAnswer { number: 1, .. }), "{answer:?}");
 }
@@ -233,7 +233,7 @@ async fn assignment_changes_precede_the_heartbeat_response() {
     // Stop the planner, so that each change produces one assignment.
     board.running[1].abort();
     for (number, id) in (1..).zip(ids) {
-        node.send(NodeMessage::Heartbeat { number, vitals: None }).await;
+        node.send(NodeMessage::Heartbeat { number, sensor_readings: None }).await;
         board.cluster.apply(vec![Command::SetDesiredState { id, desired: DesiredState::Shutdown }]);
         let news = node.receive().await;
         assert!(matches!(news, LeaderMessage::Assignment(_)), "heartbeat {number}: {news:?}");
@@ -348,7 +348,7 @@ async fn a_leader_without_a_quorum_neither_answers_nor_acknowledges() {
     let mut node = board.session(1).await;
     board.cluster.has_quorum.store(false, Ordering::SeqCst);
     board.cluster.is_stuck.store(true, Ordering::SeqCst);
-    node.send(NodeMessage::Heartbeat { number: 1, vitals: None }).await;
+    node.send(NodeMessage::Heartbeat { number: 1, sensor_readings: None }).await;
     node.send(NodeMessage::Reports { sequence: 1, reports: Vec::new() }).await;
     let answer = timeout(Duration::from_millis(300), node.receive_or_end()).await;
     assert!(answer.is_err(), "{answer:?}");

@@ -32,7 +32,7 @@ pub(super) struct Plan {
     /// The subnets of all networks.
     pub(super) subnets: BTreeSet<Subnet>,
     /// The frontends, with the backend for each slot.
-    pub(super) entrances: BTreeMap<Entrance, Slots>,
+    pub(super) frontends: BTreeMap<Frontend, Slots>,
     /// The addresses of this node's containers.
     pub(super) containers: BTreeSet<IpAddr>,
     /// The addresses of containers without egress.
@@ -88,7 +88,7 @@ pub(super) struct Board {
 
 /// A load balancer frontend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Entrance {
+pub(super) enum Frontend {
     /// A port at one address. It sorts first, so its rule precedes those for all addresses.
     Bound(PortProtocol, u16, IpAddr),
     /// An ingress or host-mode port on all IPv4 addresses.
@@ -135,7 +135,7 @@ impl Board {
     }
 }
 
-impl Entrance {
+impl Frontend {
     pub(super) const fn is_ipv4(&self) -> bool {
         match self {
             Self::Port(..) => true,
@@ -193,7 +193,7 @@ impl Plan {
                 .copied()
                 .collect(),
             subnets: all_subnets(map, me, &own_subnets),
-            entrances: entrances(map, me, silent, usize::from(own.number), before),
+            frontends: frontends(map, me, silent, usize::from(own.number), before),
             primaries: primaries(containers),
             gated: gated(containers),
             proxy_backends: ingress::backends(map, me),
@@ -214,9 +214,9 @@ impl Plan {
 
     /// Leaves published TCP ports to the host.
     pub(super) fn without_ports(mut self, ports: &BTreeSet<u16>) -> Self {
-        self.entrances.retain(|entrance, _| match entrance {
-            Entrance::Port(PortProtocol::Tcp, port)
-            | Entrance::Bound(PortProtocol::Tcp, port, _) => !ports.contains(port),
+        self.frontends.retain(|frontend, _| match frontend {
+            Frontend::Port(PortProtocol::Tcp, port)
+            | Frontend::Bound(PortProtocol::Tcp, port, _) => !ports.contains(port),
             _ => true,
         });
         self
@@ -226,7 +226,7 @@ impl Plan {
     /// assignment of slots, in which all nodes must agree for session affinity.
     pub(super) fn redirected(&self) -> Self {
         let mut plan = self.clone();
-        for target in plan.entrances.values_mut().flat_map(|slots| &mut slots.targets) {
+        for target in plan.frontends.values_mut().flat_map(|slots| &mut slots.targets) {
             target.ip = *self.primaries.get(&target.ip).unwrap_or(&target.ip);
         }
         plan
@@ -234,7 +234,7 @@ impl Plan {
 
     /// The addresses that new connections may be sent to.
     pub(super) fn targets(&self) -> BTreeSet<IpAddr> {
-        let slots = self.entrances.values().flat_map(|slots| &slots.targets);
+        let slots = self.frontends.values().flat_map(|slots| &slots.targets);
         let own = self.ports.iter().map(|port| port.target.0);
         slots
             .map(|target| *self.primaries.get(&target.ip).unwrap_or(&target.ip))
@@ -244,12 +244,12 @@ impl Plan {
 
     /// The published UDP ports that have a backend.
     pub(super) fn udp_ports(&self) -> BTreeSet<u16> {
-        let served = self.entrances.iter().filter(|(_, slots)| !slots.targets.is_empty());
-        let published = served.filter_map(|(entrance, _)| match *entrance {
-            Entrance::Bound(protocol, port, _)
-            | Entrance::Port(protocol, port)
-            | Entrance::Port6(protocol, port) => Some((protocol, port)),
-            Entrance::Virtual(..) => None,
+        let served = self.frontends.iter().filter(|(_, slots)| !slots.targets.is_empty());
+        let published = served.filter_map(|(frontend, _)| match *frontend {
+            Frontend::Bound(protocol, port, _)
+            | Frontend::Port(protocol, port)
+            | Frontend::Port6(protocol, port) => Some((protocol, port)),
+            Frontend::Virtual(..) => None,
         });
         let all = published.chain(self.ports.iter().map(|port| (port.protocol, port.port)));
         all.filter(|(protocol, _)| *protocol == PortProtocol::Udp).map(|(_, port)| port).collect()
@@ -355,18 +355,18 @@ fn secure(map: &NetworkMap, me: NodeId, containers: &LinkMap) -> Option<Secure> 
     })
 }
 
-fn entrances(
+fn frontends(
     map: &NetworkMap,
     me: NodeId,
     silent: &BTreeSet<NodeId>,
     turn: usize,
     before: &Plan,
-) -> BTreeMap<Entrance, Slots> {
+) -> BTreeMap<Frontend, Slots> {
     let mut tasks: BTreeMap<ServiceId, Vec<&MappedTask>> = BTreeMap::new();
     for task in map.tasks.values().filter(|task| task.is_serving) {
         tasks.entry(task.service).or_default().push(task);
     }
-    let mut entrances = BTreeMap::new();
+    let mut frontends = BTreeMap::new();
     let (proxy, no_endpoint) = (ingress::local_proxy(map, me), MappedEndpoint::default());
     let routed = map.ingress.iter().flat_map(|it| it.upstreams.keys());
     for service in BTreeSet::from_iter(map.endpoints.keys().chain(routed)) {
@@ -382,16 +382,16 @@ fn entrances(
         let mut all = of_service(map, me, endpoint, &heard);
         all.extend(proxy.and_then(|proxy| ingress::upstream(map, proxy, *service, &heard)));
         all.extend(ingress::fallbacks(map, me, *service, &heard));
-        for (entrance, mut targets) in all {
+        for (frontend, mut targets) in all {
             targets.sort_unstable();
-            let old = before.entrances.get(&entrance).map(|slots| slots.targets.as_slice());
+            let old = before.frontends.get(&frontend).map(|slots| slots.targets.as_slice());
             let spread = if endpoint.has_affinity { share } else { in_turn };
             let targets = spread(old.unwrap_or_default(), &targets, turn);
             let (count, has_affinity) = (slot_count(targets.len()), endpoint.has_affinity);
-            entrances.insert(entrance, Slots { count, targets, has_affinity });
+            frontends.insert(frontend, Slots { count, targets, has_affinity });
         }
     }
-    entrances
+    frontends
 }
 
 /// A service's frontends, each with all its backends.
@@ -400,7 +400,7 @@ fn of_service(
     me: NodeId,
     endpoint: &MappedEndpoint,
     tasks: &[&MappedTask],
-) -> Vec<(Entrance, Vec<Target>)> {
+) -> Vec<(Frontend, Vec<Target>)> {
     let is_ingress = |address: &&Address| {
         map.networks.get(&address.network).is_some_and(|network| network.is_ingress)
     };
@@ -414,11 +414,11 @@ fn of_service(
         let ipv4 = behind().filter_map(|task| task.addresses.iter().find(is_ingress).map(target));
         let ipv6 = behind().filter_map(|task| task.addresses.iter().find(is_open).map(target));
         let (ipv4, ipv6): (Vec<Target>, Vec<Target>) = (ipv4.collect(), ipv6.collect());
-        of_port(port).into_iter().filter_map(move |entrance| {
-            let targets = if entrance.is_ipv4() { &ipv4 } else { &ipv6 };
+        of_port(port).into_iter().filter_map(move |frontend| {
+            let targets = if frontend.is_ipv4() { &ipv4 } else { &ipv6 };
             // A host-mode port is free on nodes without a task.
-            let is_served = !targets.is_empty() || (entrance.is_ipv4() && !is_own);
-            is_served.then(|| (entrance, targets.clone()))
+            let is_served = !targets.is_empty() || (frontend.is_ipv4() && !is_own);
+            is_served.then(|| (frontend, targets.clone()))
         })
     });
     let virtual_ones = endpoint.addresses.iter().filter_map(|address| {
@@ -427,23 +427,23 @@ fn of_service(
         let there = tasks.iter().flat_map(|task| &task.addresses);
         let its = there.filter(|it| it.network == address.network && subnet.contains(it.ip));
         let targets = its.map(|it| Target { ip: it.ip, port: 0 }).collect();
-        Some((Entrance::Virtual(address.ip, *subnet), targets))
+        Some((Frontend::Virtual(address.ip, *subnet), targets))
     });
     ports.chain(virtual_ones).collect()
 }
 
 /// The frontends of a published port. An unspecified host address means all of its family.
-fn of_port(port: &PortConfig) -> Vec<Entrance> {
+fn of_port(port: &PortConfig) -> Vec<Frontend> {
     let (protocol, number) = (port.protocol, port.published);
     if port.host_ips.is_empty() {
-        return vec![Entrance::Port(protocol, number), Entrance::Port6(protocol, number)];
+        return vec![Frontend::Port(protocol, number), Frontend::Port6(protocol, number)];
     }
-    let entrance = |ip: &IpAddr| match (ip.is_unspecified(), ip.is_ipv4()) {
-        (true, true) => Entrance::Port(protocol, number),
-        (true, false) => Entrance::Port6(protocol, number),
-        (false, _) => Entrance::Bound(protocol, number, *ip),
+    let frontend = |ip: &IpAddr| match (ip.is_unspecified(), ip.is_ipv4()) {
+        (true, true) => Frontend::Port(protocol, number),
+        (true, false) => Frontend::Port6(protocol, number),
+        (false, _) => Frontend::Bound(protocol, number, *ip),
     };
-    port.host_ips.iter().map(entrance).collect()
+    port.host_ips.iter().map(frontend).collect()
 }
 
 #[cfg(test)]

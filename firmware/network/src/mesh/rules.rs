@@ -28,7 +28,7 @@ use nlink::netlink::{
 
 use super::{
     KernelError, PORT, TUNNEL, explain,
-    plan::{Board, Entrance, Plan, Slots, Target},
+    plan::{Board, Frontend, Plan, Slots, Target},
 };
 use crate::linked::{HAIRPIN, PREFIX, RESOLVER, RESOLVER_INSIDE};
 
@@ -104,15 +104,15 @@ impl Rules {
     /// Updates all changed slots in one transaction. This is on the critical path of failover.
     async fn move_slots(&self, known: &Plan, plan: &Plan) -> Result<(), KernelError> {
         let mut change = None;
-        for ((entrance, old), new) in known.entrances.iter().zip(plan.entrances.values()) {
+        for ((frontend, old), new) in known.frontends.iter().zip(plan.frontends.values()) {
             if old == new {
                 continue;
             }
             let (old, new) = (&old.targets, &new.targets);
-            let map = Set::new(TABLE, &map_name(entrance)).family(Family::Inet);
-            let map = map.key_type(SetKeyType::Mark).map(value_of(entrance));
+            let map = Set::new(TABLE, &map_name(frontend)).family(Family::Inet);
+            let map = map.key_type(SetKeyType::Mark).map(value_of(frontend));
             let gone: Vec<_> = only_in(old, new).map(|(slot, _)| SetElement::mark(slot)).collect();
-            let come: Vec<_> = only_in(new, old).map(|slot| element(entrance, slot)).collect();
+            let come: Vec<_> = only_in(new, old).map(|slot| element(frontend, slot)).collect();
             let mut all = change.unwrap_or_else(|| self.kernel.transaction());
             // Deleting an empty list would flush the map.
             if !gone.is_empty() {
@@ -142,7 +142,7 @@ fn without_tasks(plan: &Plan) -> Plan {
     plan.containers.clear();
     plan.kept_in.clear();
     plan.primaries.clear();
-    plan.entrances.values_mut().for_each(|slots| slots.targets.clear());
+    plan.frontends.values_mut().for_each(|slots| slots.targets.clear());
     plan
 }
 
@@ -287,67 +287,67 @@ fn balance(
         table = ipv6::lead_to_ports(table);
     }
     table = board_ports::lead(table, plan);
-    for (entrance, slots) in &plan.entrances {
-        let map = map_name(entrance);
-        let is_known = known.is_some_and(|known| known.entrances.get(entrance) == Some(slots));
+    for (frontend, slots) in &plan.frontends {
+        let map = map_name(frontend);
+        let is_known = known.is_some_and(|known| known.frontends.get(frontend) == Some(slots));
         table = table.set(&map, |set| match is_known {
             // Its elements are neither read nor touched.
-            true => set_of(set, entrance, &[]).element_mode(SetElementMode::Ensure),
-            false => set_of(set, entrance, &slots.targets),
+            true => set_of(set, frontend, &[]).element_mode(SetElementMode::Ensure),
+            false => set_of(set, frontend, &slots.targets),
         });
-        let chain = match entrance {
-            Entrance::Port(..) | Entrance::Bound(_, _, IpAddr::V4(_)) => "ports",
-            Entrance::Port6(..) | Entrance::Bound(_, _, IpAddr::V6(_)) => ipv6::PORTS,
-            Entrance::Virtual(..) => "incoming",
+        let chain = match frontend {
+            Frontend::Port(..) | Frontend::Bound(_, _, IpAddr::V4(_)) => "ports",
+            Frontend::Port6(..) | Frontend::Bound(_, _, IpAddr::V6(_)) => ipv6::PORTS,
+            Frontend::Virtual(..) => "incoming",
         };
-        table = table.rule(chain, |rule| send(matched(rule, entrance), entrance, slots, &map));
+        table = table.rule(chain, |rule| send(matched(rule, frontend), frontend, slots, &map));
     }
     table
 }
 
-fn map_name(entrance: &Entrance) -> String {
-    match entrance {
-        Entrance::Port(protocol, port) => format!("{protocol}-{port}"),
-        Entrance::Port6(protocol, port) => format!("{protocol}-{port}-ipv6"),
-        Entrance::Bound(protocol, port, ip) => format!("{protocol}-{port}-{ip}").replace(':', "-"),
+fn map_name(frontend: &Frontend) -> String {
+    match frontend {
+        Frontend::Port(protocol, port) => format!("{protocol}-{port}"),
+        Frontend::Port6(protocol, port) => format!("{protocol}-{port}-ipv6"),
+        Frontend::Bound(protocol, port, ip) => format!("{protocol}-{port}-{ip}").replace(':', "-"),
         // Colons would make the name unusable in an administrator's own rules.
-        Entrance::Virtual(ip, _) => format!("service-{ip}").replace(':', "-"),
+        Frontend::Virtual(ip, _) => format!("service-{ip}").replace(':', "-"),
     }
 }
 
-fn set_of(set: DeclaredSetBuilder, entrance: &Entrance, targets: &[Target]) -> DeclaredSetBuilder {
-    let elements = (0..).zip(targets).map(|slot| element(entrance, slot));
-    set.key_type(SetKeyType::Mark).map(value_of(entrance)).elements(elements)
+fn set_of(set: DeclaredSetBuilder, frontend: &Frontend, targets: &[Target]) -> DeclaredSetBuilder {
+    let elements = (0..).zip(targets).map(|slot| element(frontend, slot));
+    set.key_type(SetKeyType::Mark).map(value_of(frontend)).elements(elements)
 }
 
 /// The value type of a frontend's map.
-fn value_of(entrance: &Entrance) -> SetDataType {
-    let ip = if entrance.is_ipv4() { SetKeyType::Ipv4Addr } else { SetKeyType::Ipv6Addr };
-    SetDataType::Value(match entrance {
-        Entrance::Virtual(..) => ip,
+fn value_of(frontend: &Frontend) -> SetDataType {
+    let ip = if frontend.is_ipv4() { SetKeyType::Ipv4Addr } else { SetKeyType::Ipv6Addr };
+    SetDataType::Value(match frontend {
+        Frontend::Virtual(..) => ip,
         _ => SetKeyType::Concat(vec![ip, SetKeyType::InetService]),
     })
 }
 
-fn element(entrance: &Entrance, (slot, target): (u32, &Target)) -> SetElement {
+fn element(frontend: &Frontend, (slot, target): (u32, &Target)) -> SetElement {
     let ip = address(target.ip);
-    SetElement::mark(slot).value(match entrance {
-        Entrance::Virtual(..) => ip,
+    SetElement::mark(slot).value(match frontend {
+        Frontend::Virtual(..) => ip,
         _ => SetElement::concat([ip, SetElement::port(target.port)]),
     })
 }
 
 /// Matches a frontend's connections.
-fn matched(rule: Rule, entrance: &Entrance) -> Rule {
-    let whole = if entrance.is_ipv4() { 32 } else { 128 };
-    match entrance {
-        Entrance::Bound(protocol, port, ip) => {
+fn matched(rule: Rule, frontend: &Frontend) -> Rule {
+    let whole = if frontend.is_ipv4() { 32 } else { 128 };
+    match frontend {
+        Frontend::Bound(protocol, port, ip) => {
             matched_port(rule.match_daddr(*ip, whole), *protocol, *port)
         }
-        Entrance::Port(protocol, port) | Entrance::Port6(protocol, port) => {
+        Frontend::Port(protocol, port) | Frontend::Port6(protocol, port) => {
             matched_port(rule, *protocol, *port)
         }
-        Entrance::Virtual(ip, subnet) => {
+        Frontend::Virtual(ip, subnet) => {
             rule.match_saddr(subnet.first(), subnet.prefix()).match_daddr(*ip, whole)
         }
     }
@@ -368,11 +368,11 @@ fn matched_port(rule: Rule, protocol: PortProtocol, port: u16) -> Rule {
 }
 
 /// Selects a slot and translates the destination to its backend.
-fn send(rule: Rule, entrance: &Entrance, slots: &Slots, map: &str) -> Rule {
+fn send(rule: Rule, frontend: &Frontend, slots: &Slots, map: &str) -> Rule {
     let modulus = u32::try_from(slots.count).unwrap_or(u32::MAX);
     let drawn = rule.generate(match slots.has_affinity {
         true => {
-            let ip = entrance.is_ipv4();
+            let ip = frontend.is_ipv4();
             let fields = vec![if ip { PacketField::Ip4Saddr } else { PacketField::Ip6Saddr }];
             // A fixed seed makes every node send a client to the same task.
             Generated::Jhash { fields, modulus, seed: Some(PORT.into()), offset: 0 }
@@ -380,8 +380,8 @@ fn send(rule: Rule, entrance: &Entrance, slots: &Slots, map: &str) -> Rule {
         false => Generated::Numgen { kind: NumgenKind::Incremental, modulus, offset: 0 },
     });
     let target = LookupExpr::new(map, Register::R0).dreg(Register::R0);
-    let has_port = !matches!(entrance, Entrance::Virtual(..));
-    match destination(entrance.is_ipv4(), has_port) {
+    let has_port = !matches!(frontend, Frontend::Virtual(..));
+    match destination(frontend.is_ipv4(), has_port) {
         Some(nat) => drawn.expr(target).expr(nat),
         None => drawn.expr(target),
     }

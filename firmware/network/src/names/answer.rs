@@ -113,7 +113,7 @@ fn without_network<'name>(name: &'name str, network: &MappedNetwork) -> Option<&
 fn addresses(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpAddr>> {
     let services = services(name, network, map);
     if !services.is_empty() {
-        return Some(services.into_iter().flat_map(|id| entrances(id, network, map)).collect());
+        return Some(services.into_iter().flat_map(|id| frontends(id, network, map)).collect());
     }
     if let Some(service) = name.strip_prefix("tasks.") {
         let services = self::services(service, network, map);
@@ -172,7 +172,7 @@ fn services(name: &str, network: NetworkId, map: &NetworkMap) -> Vec<ServiceId> 
 }
 
 /// A service's virtual IPs, or its tasks' addresses if it has none.
-fn entrances(service: ServiceId, network: NetworkId, map: &NetworkMap) -> Vec<IpAddr> {
+fn frontends(service: ServiceId, network: NetworkId, map: &NetworkMap) -> Vec<IpAddr> {
     let endpoint = map.endpoints.get(&service);
     let all = endpoint.into_iter().flat_map(|endpoint| &endpoint.addresses);
     let found: Vec<_> = all.filter(|it| it.network == network).map(|it| it.ip).collect();

@@ -21,7 +21,7 @@ const RESOLVERS_MAX: usize = 3;
 /// Delay before the next resolver is also queried. The earlier one may still answer first.
 const HEAD_START: Duration = Duration::from_secs(1);
 /// Overall timeout. Clients retry after five seconds.
-const PATIENCE: Duration = Duration::from_millis(4_500);
+const TIMEOUT: Duration = Duration::from_millis(4_500);
 
 /// Returns the first conclusive response, or else any error response.
 ///
@@ -31,7 +31,7 @@ pub(super) async fn relay(
     resolvers: &[SocketAddr],
     transport: Transport,
 ) -> Option<Relayed> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut next = resolvers.iter().take(RESOLVERS_MAX);
     let mut asked = FuturesUnordered::new();
     let mut useless = None;

@@ -146,8 +146,8 @@ impl Claim {
         mut holder: Option<Other>,
         now: Instant,
     ) -> Vec<Order> {
-        let patience = FREE_AFTER + TURN * self.company.before.min(TURNS);
-        if unanswered.is_some_and(|since| now >= since + patience) {
+        let timeout = FREE_AFTER + TURN * self.company.before.min(TURNS);
+        if unanswered.is_some_and(|since| now >= since + timeout) {
             self.state = State::Holding { announced: None, rival: None };
             return vec![Order::Take, self.announce(now)];
         }
@@ -164,7 +164,7 @@ impl Claim {
             }
         }
         let since = unanswered.unwrap_or(now);
-        let next = (now + ASK_EVERY).min(since + patience);
+        let next = (now + ASK_EVERY).min(since + timeout);
         self.state = State::Watching { next, unanswered: Some(since), holder };
         orders
     }

@@ -27,7 +27,7 @@ use tokio::sync::{oneshot, watch};
 const HOME: Ipv4Addr = Ipv4Addr::new(10, 67, 98, 0);
 /// The LAN client, which is not a node.
 pub(crate) const CLIENT: u8 = 9;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) const INGRESS: NetworkId = NetworkId::from_random(1);
 pub(crate) const BACK: NetworkId = NetworkId::from_random(2);
@@ -416,14 +416,14 @@ pub(crate) fn ask(from: PathBuf, ip: IpAddr, port: u16, is_udp: bool) -> Option<
 pub(crate) fn is_refused(from: PathBuf, ip: IpAddr, port: u16) -> bool {
     let answer = spawn(move || {
         let _inside = namespace::enter_path(&from).expect("the client's network");
-        TcpStream::connect_timeout(&(ip, port).into(), PATIENCE).err().map(|error| error.kind())
+        TcpStream::connect_timeout(&(ip, port).into(), TIMEOUT).err().map(|error| error.kind())
     });
     answer.join().expect("the client exits") == Some(std::io::ErrorKind::ConnectionRefused)
 }
 
 /// Polls until the condition is true.
 pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < until, "{what}");
         std::thread::sleep(Duration::from_millis(20));

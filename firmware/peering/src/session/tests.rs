@@ -29,7 +29,7 @@ fn hello() -> NodeMessage {
 fn the_wire_format_is_frozen() {
     let said = [
         hello(),
-        NodeMessage::Heartbeat { number: 300, vitals: None },
+        NodeMessage::Heartbeat { number: 300, sensor_readings: None },
         NodeMessage::Reports { sequence: 1, reports: Vec::new() },
         NodeMessage::Images { sequence: 2, images: Vec::new() },
         NodeMessage::Leaving,

@@ -22,7 +22,7 @@ pub(crate) const KEY: ClusterKey = ClusterKey::from_bytes([1; 32]);
 pub(crate) const OTHER_KEY: ClusterKey = ClusterKey::from_bytes([2; 32]);
 
 /// A generous timeout for any step.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running node.
 pub(crate) struct Board {
@@ -184,14 +184,14 @@ pub(crate) async fn send(stream: &mut PeerStream, bytes: &[u8]) -> std::io::Resu
 pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();
     while !holds() {
-        assert!(start.elapsed() < PATIENCE, "timed out waiting until {what}");
+        assert!(start.elapsed() < TIMEOUT, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
 /// Awaits `future` and panics on timeout.
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match timeout(PATIENCE, future).await {
+    match timeout(TIMEOUT, future).await {
         Ok(value) => value,
         Err(_) => panic!("timed out waiting for {what}"),
     }

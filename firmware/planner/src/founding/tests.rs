@@ -67,7 +67,7 @@ fn a_late_peer_delays_bootstrap_up_to_the_deadline() {
 fn a_node_waits_for_lower_ids_but_not_for_ever() {
     let neighbours = BTreeMap::from([(node(1), seeker(0)), (node(2), seeker(0))]);
     let ask = |elapsed| decide(node(7_000), &ClusterStatus::Seeking, elapsed, &neighbours);
-    let until = FOUND_AFTER + PATIENCE * 2;
+    let until = FOUND_AFTER + TIMEOUT * 2;
     assert_eq!(ask(millis(4_000)), FoundingStep::Wait { until });
     assert_eq!(ask(until), FoundingStep::Found);
 }

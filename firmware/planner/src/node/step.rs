@@ -115,11 +115,11 @@ impl Planning<'_> {
 
     /// When at-most-once tasks are killed, unless the node is confirmed again first.
     fn kill_at(&self, begun_at: Timestamp) -> Timestamp {
-        const PATIENCE: Duration =
+        const TIMEOUT: Duration =
             CUT_OFF_KILL_AFTER.checked_sub(CUT_OFF_AFTER).expect("the kill comes after the signal");
         match self.observed.confirmed_at {
             Some(confirmed_at) => confirmed_at + CUT_OFF_KILL_AFTER,
-            None => begun_at + PATIENCE,
+            None => begun_at + TIMEOUT,
         }
     }
 }

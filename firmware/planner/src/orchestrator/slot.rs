@@ -10,7 +10,7 @@ use crate::{
     draft::{Draft, Request},
     plan::Subject,
     scheduler::filter,
-    timing::{PATIENCE, ROOM_PATIENCE},
+    timing::{TIMEOUT, CAPACITY_TIMEOUT},
     view::View,
     volumes::replication::delays_drain,
 };
@@ -178,11 +178,11 @@ pub(super) fn settle<'a>(
             newest.node.is_none()
                 && !update::is_dirty(view, service, newest)
                 && is_in_the_way(view, newest, elder)
-                && draft.has_elapsed(newest.created_at, ROOM_PATIENCE)
+                && draft.has_elapsed(newest.created_at, CAPACITY_TIMEOUT)
         } else {
             elder.status.state.is_terminal()
                 || newest.node.is_none()
-                || draft.has_elapsed(newest.created_at, PATIENCE)
+                || draft.has_elapsed(newest.created_at, TIMEOUT)
         };
         if is_over {
             draft.withdraw(elder);

@@ -8,7 +8,7 @@ use bramble_cluster::{
 };
 
 use crate::{
-    timing::{ORPHAN_AFTER, PATIENCE},
+    timing::{ORPHAN_AFTER, TIMEOUT},
     world::{MIB, World, admission, id, spec},
 };
 
@@ -194,7 +194,7 @@ fn a_drain_waits_a_limited_time_for_a_successor_to_run() {
     world.drain(2);
     world.settle();
     assert_eq!(world.alive(service).len(), 3);
-    world.pass(PATIENCE);
+    world.pass(TIMEOUT);
     world.settle();
     let leaving = world.alive(service).into_iter().find(|task| task.node == Some(id(2))).unwrap();
     assert_eq!(leaving.desired, DesiredState::Shutdown);

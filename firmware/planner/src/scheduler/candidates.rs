@@ -49,8 +49,8 @@ impl<'a> Candidates<'a> {
         counts: &TaskCounts,
     ) -> Option<usize> {
         let best = self.first_fit(&view.boards, demand, counts);
-        let anew = || rank::spread(view, &self.spec.placement, &counts.claims);
-        debug_assert_eq!(best, anew().best(&view.boards, demand, counts));
+        let recompute = || rank::spread(view, &self.spec.placement, &counts.claims);
+        debug_assert_eq!(best, recompute().best(&view.boards, demand, counts));
         best
     }
 

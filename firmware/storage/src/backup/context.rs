@@ -72,7 +72,7 @@ pub struct LocalTask {
 impl Backups {
     /// The directory for unnamed temporary files.
     pub(super) fn scratch(&self) -> PathBuf {
-        self.engine.keeper().layout().data_dir().to_owned()
+        self.engine.supervisor().layout().data_dir().to_owned()
     }
 }
 

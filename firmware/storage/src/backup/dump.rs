@@ -66,12 +66,12 @@ impl Backups {
             })
         })?;
         let (process, _, mut output) = self.exec(source, command).await?;
-        let (keeper, exec) = (self.engine.keeper().clone(), process.exec.id);
+        let (supervisor, exec) = (self.engine.supervisor().clone(), process.exec.id);
         let (running, abandoned) = oneshot::channel();
         bramble_threads::spawn(async move {
             if abandoned.await.is_err() {
                 // The command may have exited already.
-                let _ = keeper.signal_exec(exec, SIGKILL).await;
+                let _ = supervisor.signal_exec(exec, SIGKILL).await;
             }
         });
         let Ok(first) = within(silence, output.read_u8()).await? else {
@@ -99,7 +99,7 @@ impl Backups {
 
     /// A running container that uses the volume, of the labelled service if there is one.
     pub(super) async fn container(&self, source: &Source) -> Option<ContainerId> {
-        let users = self.engine.keeper().volume_users(&source.name, source.directory.clone()).await;
+        let users = self.engine.supervisor().volume_users(&source.name, source.directory.clone()).await;
         let Some(service) = source.labels.get(SERVICE_KEY) else { return users.first().copied() };
         let tasks = self.cluster.tasks().into_iter().filter(|task| task.service == *service);
         tasks.map(|task| task.container).find(|container| users.contains(container))

@@ -92,12 +92,12 @@ impl Backups {
     /// A volume that does not exist would be on the node's own disk.
     pub(super) async fn volume_medium(&self, name: &str) -> Medium {
         let (options, name) = (self.options(name).await, name.to_owned());
-        let layout = self.engine.keeper().layout().clone();
+        let layout = self.engine.supervisor().layout().clone();
         blocking(move || medium_of_volume(&layout, &name, &options)).await
     }
 
     async fn path_medium(&self, path: PathBuf) -> Medium {
-        let layout = self.engine.keeper().layout().clone();
+        let layout = self.engine.supervisor().layout().clone();
         blocking(move || medium_of_path(&layout, &path)).await
     }
 

@@ -54,7 +54,7 @@ impl Backups {
         let (path, _visit) = match &source.directory {
             Some(directory) if name.starts_with('/') => (directory.clone(), None),
             _ => {
-                let visit = self.engine.keeper().visit_volume(name).await;
+                let visit = self.engine.supervisor().visit_volume(name).await;
                 let visit = visit.map_err(cannot("mount the volume"))?;
                 (visit.path(), Some(visit))
             }
@@ -72,7 +72,7 @@ impl OpenVolume {
 
     /// A directory whose hidden entries the daemon deletes at startup.
     pub(crate) fn scratch(&self) -> PathBuf {
-        self.backups.engine.keeper().layout().volumes()
+        self.backups.engine.supervisor().layout().volumes()
     }
 
     pub(crate) fn check_writable(&self) -> Result<()> {

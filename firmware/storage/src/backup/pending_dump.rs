@@ -49,7 +49,7 @@ impl Backups {
         if name.contains('/') {
             return Ok(None);
         }
-        let home = self.engine.keeper().layout().volumes().join(name);
+        let home = self.engine.supervisor().layout().volumes().join(name);
         let deadline = Instant::now() + MOUNT_TIMEOUT;
         loop {
             if let Some(path) = dump_marker(&home) {

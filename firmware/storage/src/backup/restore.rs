@@ -72,7 +72,7 @@ impl Backups {
         part: RestorePart,
         find: impl FnOnce(&Layout, &str, Option<&Path>) -> Result<Replacement> + Send + 'static,
     ) -> Result<StagedVolume> {
-        let (name, keeper) = (part.name.clone(), self.engine.keeper());
+        let (name, supervisor) = (part.name.clone(), self.engine.supervisor());
         let (mut directory, mut visit) = (None, None);
         if name.starts_with('/') {
             directory = Some(self.bind_directory(&name));
@@ -81,12 +81,12 @@ impl Backups {
             if has_shared_options(&volume.options) {
                 return Err(is_share(&name));
             } else if source.is_file_system {
-                visit = Some(keeper.visit_volume(&name).await.map_err(cannot("mount the volume"))?);
+                visit = Some(supervisor.visit_volume(&name).await.map_err(cannot("mount the volume"))?);
             }
             directory = source.directory;
         }
         let path = directory.clone().or_else(|| visit.as_ref().map(VisitedVolume::path));
-        let layout = keeper.layout().clone();
+        let layout = supervisor.layout().clone();
         let replacement = on_thread(move || find(&layout, &name, path.as_deref())).await?;
         Ok(StagedVolume { backups: self.clone(), part, directory, replacement, _visit: visit })
     }
@@ -94,7 +94,7 @@ impl Backups {
     /// A volume or bind mount as it is on this node's disk.
     pub async fn probe(&self, name: &str) -> Result<Option<VolumeCopy>> {
         let (map, node) = (self.cluster.map(), self.cluster.node());
-        let (layout, name) = (self.engine.keeper().layout().clone(), name.to_owned());
+        let (layout, name) = (self.engine.supervisor().layout().clone(), name.to_owned());
         on_thread(move || {
             let hostname = map.boards.get(&node).map_or("", |known| &known.hostname);
             probe_volume(&layout, (node, hostname), &name).map_err(cannot("read the volume"))
@@ -118,7 +118,7 @@ impl StagedVolume {
     pub async fn stage(&self, input: RestoreInput) -> Result<Vec<String>> {
         self.require_expected().await?;
         let (layout, labels) =
-            (self.backups.engine.keeper().layout().clone(), self.part.labels.clone());
+            (self.backups.engine.supervisor().layout().clone(), self.part.labels.clone());
         let action = format!("restore {}", self.part.name);
         let begun = self.on_disk(&action, move |staging| staging.begin(&layout, labels)).await;
         begun.map_err(|error| BackupError::Conflict(error.to_string()))?;
@@ -208,7 +208,7 @@ impl StagedVolume {
             staging.discard()
         })
         .await?;
-        self.backups.engine.keeper().recheck_volumes();
+        self.backups.engine.supervisor().recheck_volumes();
         if is_committed && self.part.existing.is_some() {
             self.backups.set_awaiting_dump(&self.part.name, false).await?;
             self.request_backup().boxed().await;
@@ -238,7 +238,7 @@ impl StagedVolume {
 
     async fn hold(&self) -> Result<HeldVolume> {
         let held =
-            self.backups.engine.keeper().reserve_volume(&self.part.name, self.directory.clone());
+            self.backups.engine.supervisor().reserve_volume(&self.part.name, self.directory.clone());
         held.await.map_err(|error| match error {
             HoldError::Busy { .. } => BackupError::Unavailable(error.to_string()),
             HoldError::Volume(_) => error.into(),

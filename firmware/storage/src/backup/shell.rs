@@ -27,7 +27,7 @@ pub(super) async fn exec(
 ) -> Result<PipedExec> {
     let request = ExecRequest { command: arguments(command), ..ExecRequest::default() };
     let (io, stdin, stdout, stderr) = ExecIo::piped().map_err(cannot("create pipes"))?;
-    let exec = engine.keeper().exec(container, request, io).await;
+    let exec = engine.supervisor().exec(container, request, io).await;
     Ok((exec.map_err(cannot("start the command in the container"))?, stdin, stdout, stderr))
 }
 

@@ -163,7 +163,7 @@ impl Backups {
         let Some(known) = known.filter(|volume| volume.copy.is_path()) else {
             return Ok(source.series);
         };
-        let layout = self.engine.keeper().layout().clone();
+        let layout = self.engine.supervisor().layout().clone();
         let series = on_thread(move || {
             let name = &known.copy.name;
             let found = probe_volume(&layout, (known.node, &known.hostname), name);
@@ -173,7 +173,7 @@ impl Backups {
         });
         let series = series.await?;
         if series != source.series {
-            self.engine.keeper().recheck_volumes();
+            self.engine.supervisor().recheck_volumes();
         }
         Ok(series)
     }
@@ -182,7 +182,7 @@ impl Backups {
     pub(super) fn bind_directory(&self, name: &str) -> PathBuf {
         let (map, node) = (self.cluster.map(), self.cluster.node());
         let path = path_on_node(name, node, map.boards.get(&node).map_or("", |it| &it.hostname));
-        let layout = self.engine.keeper().layout();
+        let layout = self.engine.supervisor().layout();
         let on_disk = DiskPath::of(layout, Path::new(&path)).map(|it| it.path);
         on_disk.or_else(|| host_path(layout, Path::new(&path))).unwrap_or_else(|| {
             match layout.paths() {
@@ -194,10 +194,10 @@ impl Backups {
 
     /// Keeps containers from starting on a source, and makes its files accessible.
     pub(super) async fn hold(&self, source: &Source) -> Result<HeldVolume> {
-        let keeper = self.engine.keeper();
+        let supervisor = self.engine.supervisor();
         Ok(match &source.directory {
-            Some(directory) => keeper.reserve_volume(&source.name, Some(directory.clone())).await?,
-            None => keeper.hold_volume(&source.name).await?,
+            Some(directory) => supervisor.reserve_volume(&source.name, Some(directory.clone())).await?,
+            None => supervisor.hold_volume(&source.name).await?,
         })
     }
 }

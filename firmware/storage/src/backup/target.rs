@@ -116,7 +116,7 @@ impl Backups {
     ) -> Result<Repository> {
         let (name, folder) = match self.resolved(target).await {
             BackupTarget::Folder(path) => {
-                let layout = self.engine.keeper().layout().clone();
+                let layout = self.engine.supervisor().layout().clone();
                 return on_thread(move || open_directory(&layout, &path, may_create)).await;
             }
             BackupTarget::Volume { name, folder, .. } => (name, Path::new("/").join(folder)),
@@ -127,7 +127,7 @@ impl Backups {
             }
             self.create_target(&name).await?;
         }
-        let (visit, shown) = (self.engine.keeper().visit_volume(&name).await, target.to_string());
+        let (visit, shown) = (self.engine.supervisor().visit_volume(&name).await, target.to_string());
         let visit = visit.map_err(cannot(format!("open {shown}")))?;
         on_thread(move || {
             let opened =
@@ -140,7 +140,7 @@ impl Backups {
     /// A target that names a disk or share, and no volume, is a directory on it.
     pub(super) async fn resolved(&self, target: &BackupTarget) -> BackupTarget {
         if let BackupTarget::Volume { name, folder, .. } = target
-            && let Some(disk) = self.engine.keeper().layout().known_disks().get(name)
+            && let Some(disk) = self.engine.supervisor().layout().known_disks().get(name)
             && self.engine.volumes().find(name).await.is_none()
         {
             return BackupTarget::Folder(format!("{}/{folder}", disk.path));

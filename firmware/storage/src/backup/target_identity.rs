@@ -54,7 +54,7 @@ impl Backups {
             && self.can_be_mounted(target).await
             && self.is_own_disk(target).await;
         let (failed, named) = (cannot(format!("read {location}")), target.clone());
-        let layout = self.engine.keeper().layout().clone();
+        let layout = self.engine.supervisor().layout().clone();
         let (is_recognized, repository) = on_thread(move || {
             let is_recognized = match markers {
                 Some(markers) => repository.has_any(markers.keys()),

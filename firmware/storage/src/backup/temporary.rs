@@ -53,7 +53,7 @@ impl TemporaryContainer {
         let action = "start a temporary container";
         let started = bramble_threads::spawn(async move {
             self.engine.runtime().create(workload).await.map_err(cannot(action))?;
-            let pid = self.engine.keeper().start(self.id).await.map_err(cannot(action))?;
+            let pid = self.engine.supervisor().start(self.id).await.map_err(cannot(action))?;
             Ok((self, pid))
         });
         started.await.map_err(cannot(action))?

@@ -90,7 +90,7 @@ impl Disks {
 
     /// The running containers that have mounted a device.
     pub(super) fn users_of(&self, is_device: impl Fn(&str) -> bool) -> Vec<ContainerId> {
-        let users = self.keeper.list().into_iter().filter(|container| {
+        let users = self.supervisor.list().into_iter().filter(|container| {
             let ContainerState::Running { pid, .. } = container.state else { return false };
             Mounts::of(pid).0.iter().any(|mount| is_device(&mount.device))
         });
@@ -109,7 +109,7 @@ impl Watcher {
             Err(error) => return Some(format!("failed to store the list of disks: {error}")),
             Ok(false) => {}
             Ok(true) => {
-                disks.keeper.recheck_volumes();
+                disks.supervisor.recheck_volumes();
                 sleep(REPORT_DELAY).await;
             }
         }
@@ -129,7 +129,7 @@ impl Watcher {
         }
         if std::mem::replace(&mut self.devices, devices) != self.devices {
             self.memories.values_mut().for_each(|(_, memory)| memory.retry_now());
-            disks.keeper.recheck_volumes();
+            disks.supervisor.recheck_volumes();
             let own = layout.clone();
             if on_thread(move || Ok(data::needs_reboot(&own))).await == Ok(true) {
                 tracing::warn!("the data disk was unplugged or has returned; rebooting");
@@ -142,7 +142,7 @@ impl Watcher {
         self.step(disks, &mounts, has_stale_users);
         let label = Mounts::of("self").label(layout);
         if std::mem::replace(&mut self.label, label) != self.label {
-            disks.keeper.recheck_volumes();
+            disks.supervisor.recheck_volumes();
             (reports.label)(self.label.clone());
         }
     }
@@ -154,7 +154,7 @@ impl Watcher {
         for (number, _) in self.lost.iter().filter(|(_, at)| at.elapsed() >= EVICTION_TIMEOUT) {
             for container in disks.users_of(|device| device == number) {
                 tracing::warn!(%container, "killing a container whose disk was unplugged");
-                if let Err(error) = disks.keeper.signal(container, Signal::KILL.as_raw()).await {
+                if let Err(error) = disks.supervisor.signal(container, Signal::KILL.as_raw()).await {
                     tracing::debug!(%error, "failed to kill a container");
                 }
             }

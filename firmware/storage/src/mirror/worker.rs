@@ -95,7 +95,7 @@ impl Worker {
         minor: u16,
     ) -> Self {
         Self {
-            local: LocalCopy::new(node.disk.engine.keeper().layout(), id, minor),
+            local: LocalCopy::new(node.disk.engine.supervisor().layout(), id, minor),
             node,
             mirrors,
             id,
@@ -284,7 +284,7 @@ impl Worker {
         deleted.map_err(|error| format!("cannot delete the image: {error}"))?;
         VolumeTunnel::close(self.minor).await.map_err(|error| chain(&error))?;
         (self.hold, self.device) = (None, None);
-        self.node.disk.engine.keeper().recheck_volumes();
+        self.node.disk.engine.supervisor().recheck_volumes();
         self.propose(VolumeCommand::Replication(ReplicationCommand::Deleted(retired))).await?;
         info!(volume = self.name, "replication: deleted the image");
         self.deleted = Some(retired);

@@ -56,7 +56,7 @@ async fn update(world: &World, spec: &Value) -> Answer {
 }
 
 fn leave_data(world: &World, node: u8, path: &str) {
-    let directory = world.control(node).engine.keeper().layout().paths().join(path);
+    let directory = world.control(node).engine.supervisor().layout().paths().join(path);
     fs::create_dir_all(&directory).unwrap();
     fs::write(directory.join("row"), "1").unwrap();
 }
@@ -141,7 +141,7 @@ async fn the_directory_that_a_task_runs_on_is_adopted() {
     leave_data(&world, 2, unique("laptop/data"));
     assert_plan(&world, &compose, 400, "may have data from an earlier deployment").await;
     world.run_task(service, 1, 2);
-    let location = world.control(2).engine.keeper().layout().paths().join(unique("laptop/data"));
+    let location = world.control(2).engine.supervisor().layout().paths().join(unique("laptop/data"));
     assert_plan(&world, &compose, 200, &format!("adopts the data in {}", location.display())).await;
     world.cut(2);
     assert_plan(&world, &compose, 400, "that is unavailable").await;

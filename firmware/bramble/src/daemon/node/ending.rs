@@ -40,7 +40,7 @@ pub(super) async fn end(
     parts.manager.shutdown().await;
     parts.peering.shut_down().await;
     if end == End::Restart {
-        let error = begin_anew(socket);
+        let error = reexecute(socket);
         warn!(%error, "failed to re-execute the daemon; the supervisor will restart it");
     }
 }
@@ -65,7 +65,7 @@ pub(super) async fn first_failure(
 }
 
 /// Re-executes the daemon with the API listener open, so that clients wait instead of failing.
-fn begin_anew(socket: &Socket) -> io::Error {
+fn reexecute(socket: &Socket) -> io::Error {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();
     match socket.listener() {

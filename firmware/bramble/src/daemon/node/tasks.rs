@@ -278,13 +278,13 @@ pub(super) fn serve_dashboard(
 /// A Linux host may have its own web server, so the dashboard never binds ports 80 and 443 there.
 fn dashboard_listeners(
     daemon: &Daemon,
-    Parts { keeper, links, peering, agent, .. }: &Parts,
+    Parts { supervisor, links, peering, agent, .. }: &Parts,
     control: &Control,
     tasks: &mut Tasks,
 ) -> Listeners {
     let (free, free_ports) = watch::channel(BTreeSet::new());
     if daemon.web_ports {
-        let (states, containers) = (control.cluster.states.clone(), keeper.containers());
+        let (states, containers) = (control.cluster.states.clone(), supervisor.containers());
         let follow = web_ports::follow(agent.clone(), states, containers, links.subscribe(), free);
         tasks.spawn(follow.err_into());
     }

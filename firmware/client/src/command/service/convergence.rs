@@ -25,7 +25,7 @@ const STEADY: Duration = Duration::from_secs(1);
 /// Task failures before a service counts as failing. Tasks may fail until their dependencies start.
 const FAILURES: usize = 3;
 /// Timeout for a continuously failing service.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of services in one request, which bounds the length of its URL.
 const BATCH_SIZE: usize = 100;
 
@@ -205,7 +205,7 @@ impl Way {
     }
 
     fn has_given_up(&self) -> bool {
-        self.is_stuck || self.failing_since.is_some_and(|since| since.elapsed() >= PATIENCE)
+        self.is_stuck || self.failing_since.is_some_and(|since| since.elapsed() >= TIMEOUT)
     }
 
     /// Once another service has given up, a failing one is unlikely to converge either.

@@ -142,11 +142,11 @@ async fn pull(control: &Control, task: &AssignedTask) -> Result<Answer, ControlE
 }
 
 async fn probe(control: &Control, tasks: Vec<(TaskId, BTreeMap<u16, String>)>) -> Answer {
-    let (containers, keeper) = (&control.containers.list(), control.engine.keeper());
+    let (containers, supervisor) = (&control.containers.list(), control.engine.supervisor());
     let samples = tasks.into_iter().map(|(task, ports)| async move {
         let container = containers.iter().find(|container| container.id == task)?.status.id;
-        let passed = keeper.probe_ports(container, ports).await?;
-        let usage = keeper.usage(container).await;
+        let passed = supervisor.probe_ports(container, ports).await?;
+        let usage = supervisor.usage(container).await;
         let disks = usage.disks.values().map(|disk| disk.read_bytes + disk.written_bytes);
         let received = usage.interfaces.values().map(|counters| counters[0]);
         Some((passed, usage.cpu, disks.chain(received).sum()))

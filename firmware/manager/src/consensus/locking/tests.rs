@@ -87,12 +87,12 @@ async fn a_power_cut_during_reencryption_changes_nothing() {
     consensus.shutdown().await;
     drop(consensus);
     // A partial copy with its autolock file.
-    let anew = folder.path().join("consensus.anew");
-    std::fs::create_dir_all(anew.join("log")).expect("a directory");
-    std::fs::write(anew.join("lock"), b"half").expect("a file");
+    let staging = folder.path().join("consensus.anew");
+    std::fs::create_dir_all(staging.join("log")).expect("a directory");
+    std::fs::write(staging.join("lock"), b"half").expect("a file");
     let consensus = start(folder.path()).await;
     assert!(!consensus.is_locked() && is_founded(&consensus).await);
-    assert!(!anew.exists(), "the partial copy is removed");
+    assert!(!staging.exists(), "the partial copy is removed");
     consensus.shutdown().await;
 }
 

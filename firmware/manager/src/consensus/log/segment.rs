@@ -222,7 +222,7 @@ impl Segment {
 }
 
 /// Copies all segments to another directory under a new key, preserving frame offsets.
-pub(crate) fn seal_anew(
+pub(crate) fn reencrypt(
     from: &Path,
     to: &Path,
     (old, new): (&DiskKey, &DiskKey),

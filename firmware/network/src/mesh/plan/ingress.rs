@@ -9,13 +9,13 @@ use bramble_cluster::{
     MappedIngress, MappedTask, NetworkMap, NodeId, PortConfig, ServiceId, Subnet,
 };
 
-use super::{Entrance, Plan, Target};
+use super::{Frontend, Plan, Target};
 
 impl Plan {
     /// Each upstream address, with the proxy's address and the backends for new connections.
     pub(in crate::mesh) fn upstreams(&self) -> BTreeMap<IpAddr, (IpAddr, BTreeSet<Target>)> {
-        let upstreams = self.entrances.iter().filter_map(|(entrance, slots)| match entrance {
-            Entrance::Virtual(ip, proxy) if MappedIngress::upstream_range().contains(*ip) => {
+        let upstreams = self.frontends.iter().filter_map(|(frontend, slots)| match frontend {
+            Frontend::Virtual(ip, proxy) if MappedIngress::upstream_range().contains(*ip) => {
                 Some((*ip, (proxy.first(), slots.targets.iter().copied().collect())))
             }
             _ => None,
@@ -43,12 +43,12 @@ pub(super) fn upstream(
     proxy: &MappedTask,
     service: ServiceId,
     tasks: &[&MappedTask],
-) -> Option<(Entrance, Vec<Target>)> {
+) -> Option<(Frontend, Vec<Target>)> {
     let address = *map.ingress.as_ref()?.upstreams.get(&service)?;
     let source = Subnet::new(mesh_address(map, proxy)?, 32);
     let ips = tasks.iter().filter_map(|task| backend(map, proxy.node, task));
     let targets: BTreeSet<Target> = ips.map(|ip| Target { ip, port: 0 }).collect();
-    Some((Entrance::Virtual(address, source), Vec::from_iter(targets)))
+    Some((Frontend::Virtual(address, source), Vec::from_iter(targets)))
 }
 
 /// The addresses of all tasks that this node's proxy may have connections to.
@@ -74,14 +74,14 @@ pub(super) fn fallbacks(
     me: NodeId,
     service: ServiceId,
     tasks: &[&MappedTask],
-) -> Vec<(Entrance, Vec<Target>)> {
+) -> Vec<(Frontend, Vec<Target>)> {
     let is_proxy = map.ingress.as_ref().is_some_and(|it| it.proxy == Some(service));
     let is_needed = is_proxy && tasks.iter().all(|task| task.node != me);
     let Some(floating_ip) = map.shared_address.filter(|_| is_needed) else { return Vec::new() };
     let forward = |port: &PortConfig| {
         let ips = tasks.iter().filter_map(|task| mesh_address(map, task));
         let targets: Vec<Target> = ips.map(|ip| Target { ip, port: port.target }).collect();
-        (Entrance::Bound(port.protocol, port.published, floating_ip), targets)
+        (Frontend::Bound(port.protocol, port.published, floating_ip), targets)
     };
     map.endpoints.get(&service).into_iter().flat_map(|it| &it.ports).map(forward).collect()
 }

@@ -9,7 +9,7 @@ use bramble_cluster::{
     PublishMode, ServiceId, Slot, TaskId,
 };
 
-use super::{Entrance, Plan};
+use super::{Frontend, Plan};
 use crate::linked::LinkMap;
 
 const INGRESS: NetworkId = NetworkId::from_random(1);
@@ -83,14 +83,14 @@ fn a_published_port_skips_tasks_on_unreachable_nodes() {
 
 #[test]
 fn a_host_mode_port_is_open_only_on_nodes_with_a_task() {
-    let entrance = Entrance::Port(PortProtocol::Tcp, 8080);
+    let frontend = Frontend::Port(PortProtocol::Tcp, 8080);
     let here = plan(&map(&[1, 2], PublishMode::Host), &[]);
     assert_eq!(targets(&here), [1]);
-    assert!(here.entrances.contains_key(&entrance));
+    assert!(here.frontends.contains_key(&frontend));
     let elsewhere = plan(&map(&[2, 3], PublishMode::Host), &[]);
-    assert!(elsewhere.entrances.is_empty());
+    assert!(elsewhere.frontends.is_empty());
     let nowhere = plan(&map(&[], PublishMode::Ingress), &[]);
-    assert!(nowhere.entrances[&entrance].targets.is_empty(), "the port rejects connections");
+    assert!(nowhere.frontends[&frontend].targets.is_empty(), "the port rejects connections");
 }
 
 #[test]
@@ -129,12 +129,12 @@ fn remote_standalone_containers_get_routes() {
 fn host_addresses_limit_a_port_in_both_modes() {
     let tcp = PortProtocol::Tcp;
     for mode in [PublishMode::Ingress, PublishMode::Host] {
-        let entrances = |ip: [u8; 4]| {
+        let frontends = |ip: [u8; 4]| {
             let mut map = map(&[1, 2], mode);
             map.endpoints.get_mut(&SERVICE).unwrap().ports[0].host_ips = vec![ip.into()];
-            plan(&map, &[]).entrances.into_keys().collect::<Vec<_>>()
+            plan(&map, &[]).frontends.into_keys().collect::<Vec<_>>()
         };
-        assert_eq!(entrances([127, 0, 0, 1]), [Entrance::Bound(tcp, 8080, [127, 0, 0, 1].into())]);
-        assert_eq!(entrances([0; 4]), [Entrance::Port(tcp, 8080)]);
+        assert_eq!(frontends([127, 0, 0, 1]), [Frontend::Bound(tcp, 8080, [127, 0, 0, 1].into())]);
+        assert_eq!(frontends([0; 4]), [Frontend::Port(tcp, 8080)]);
     }
 }

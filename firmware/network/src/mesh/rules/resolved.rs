@@ -6,7 +6,7 @@ use bramble_cluster::PortProtocol;
 use nlink::netlink::nftables::config::DeclaredTableBuilder;
 
 use super::{DNS, matched_port};
-use crate::mesh::plan::{Entrance, Plan};
+use crate::mesh::plan::{Frontend, Plan};
 
 const STUB_LISTENERS: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 0, 53), Ipv4Addr::new(127, 0, 0, 54)];
 
@@ -15,7 +15,7 @@ pub(super) fn exempt(mut table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTa
     for ip in STUB_LISTENERS {
         for protocol in [PortProtocol::Udp, PortProtocol::Tcp] {
             let is_published =
-                plan.entrances.contains_key(&Entrance::Bound(protocol, DNS, ip.into()))
+                plan.frontends.contains_key(&Frontend::Bound(protocol, DNS, ip.into()))
                     || plan
                         .ports
                         .iter()

@@ -422,7 +422,7 @@ fn an_outdated_pending_successor_does_not_displace_its_predecessor() {
     let service = on_a_full_board(&mut world);
     world.change_task(service, |task| task.force_update = 1);
     world.settle();
-    world.pass(crate::timing::ROOM_PATIENCE);
+    world.pass(crate::timing::CAPACITY_TIMEOUT);
     world.change_task(service, |task| task.force_update = 2);
     world.settle();
     assert_eq!(world.spread(service), [2], "a running task was stopped for a stale successor");
@@ -461,7 +461,7 @@ fn an_earlier_successor_that_is_current_again_keeps_its_slot_busy() {
     world.apply(vec![Command::RollbackService { id, version, message, reason: None }]);
     world.settle();
     assert_eq!(waiting(&world, service), 1, "the rollout took another slot");
-    world.pass(crate::timing::ROOM_PATIENCE);
+    world.pass(crate::timing::CAPACITY_TIMEOUT);
     world.settle();
     assert_eq!(world.spread(service), [1], "both tasks stopped at the same time");
 }

@@ -66,7 +66,7 @@ impl Container {
         // Reading `trusted.*` attributes needs it, and so does writing those or `security.*`.
         let capabilities_added = Vec::from_iter(mounts.first().map(|_| "SYS_ADMIN".to_owned()));
         let engine = setup.engine.clone();
-        let cache = engine.keeper().layout().data_dir().join("restic-cache");
+        let cache = engine.supervisor().layout().data_dir().join("restic-cache");
         mounts.push(bind(&cache, "/cache".to_owned(), false));
         let created = blocking(move || std::fs::create_dir_all(cache)).await;
         created.map_err(cannot("create restic's cache"))?;

@@ -296,7 +296,7 @@ impl Restic {
         command.extend(arguments.iter().map(|it| (*it).to_owned()));
         let request = ExecRequest { command, ..ExecRequest::default() };
         let (io, stdin, stdout, stderr) = ExecIo::piped().map_err(cannot("create pipes"))?;
-        let exec = setup.engine.keeper().exec(*id, request, io).await;
+        let exec = setup.engine.supervisor().exec(*id, request, io).await;
         let exec = exec.map_err(cannot("start restic"))?;
         let (sender, messages) = watch::channel(Messages::default());
         let stderr = bramble_threads::spawn(read_messages(stderr, sender, repository));

@@ -58,7 +58,7 @@ impl Backups {
         let (path, visit) = match &source.directory {
             Some(directory) => (directory.clone(), None),
             None => {
-                let visit = self.engine.keeper().visit_volume(&source.name).await;
+                let visit = self.engine.supervisor().visit_volume(&source.name).await;
                 let visit = visit.map_err(cannot(&action))?;
                 (visit.path(), Some(visit))
             }

@@ -54,7 +54,7 @@ impl Backups {
             return Err(BackupError::Invalid(format!("invalid excluded path {path:?}")));
         }
         self.require_primary(&part).await?;
-        let (name, layout) = (part.name.clone(), self.engine.keeper().layout().clone());
+        let (name, layout) = (part.name.clone(), self.engine.supervisor().layout().clone());
         let (staging_key, is_copied) = (store::staging_key(&key), store::is_copied(&excluded));
         let volume = self.staged_by(part, move |layout, name, path| {
             let found = match path {
@@ -77,7 +77,7 @@ impl Backups {
         if part.name.starts_with('/') {
             return Ok(());
         }
-        let home = self.engine.keeper().layout().volumes().join(&part.name);
+        let home = self.engine.supervisor().layout().volumes().join(&part.name);
         let backing = bramble_threads::blocking(move || Backing::of(&home)).await;
         if backing == Backing::Unmounted
             || (backing == Backing::Plain && self.replication_epoch(part).is_some())
@@ -167,7 +167,7 @@ impl Checkpoint {
                 store.revert(is_disposable)
             })
             .await?;
-            self.volume.backups.engine.keeper().recheck_volumes();
+            self.volume.backups.engine.supervisor().recheck_volumes();
         }
         let notes = self.on_disk("read the checkpoint", Store::revert_notes).await?;
         Ok([notes, self.resume().await?].concat())
@@ -232,7 +232,7 @@ impl Checkpoint {
     /// The standalone containers with write access that run, or have run since a Unix time in ms.
     async fn writers(&self, since: u64) -> BTreeSet<String> {
         let StagedVolume { backups, part, directory, .. } = &self.volume;
-        let users = backups.engine.keeper().volume_users(&part.name, directory.clone()).await;
+        let users = backups.engine.supervisor().volume_users(&part.name, directory.clone()).await;
         let overlaps = |mount: &Mount| match (&mount.kind, directory) {
             (MountKind::Volume { name, .. }, _) => *name == part.name,
             (MountKind::Bind { source, .. }, Some(directory)) if source != "/" => {

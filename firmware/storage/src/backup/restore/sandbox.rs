@@ -94,7 +94,7 @@ impl Sandbox {
     }
 
     pub(super) fn is_running(&self) -> bool {
-        let all = self.container.engine.keeper().containers();
+        let all = self.container.engine.supervisor().containers();
         all.borrow().get(&self.container.id).is_some_and(|status| status.state.is_live())
     }
 
@@ -105,7 +105,7 @@ impl Sandbox {
 
     pub(super) fn last_output(&self) -> String {
         let (query, mut lines) = (LogQuery { tail: Some(3), ..LogQuery::default() }, Vec::new());
-        if let Ok(mut log) = self.container.engine.keeper().logs(self.container.id, query) {
+        if let Ok(mut log) = self.container.engine.supervisor().logs(self.container.id, query) {
             while let Ok(Some(entry)) = log.next_now() {
                 lines.push(format!("{:.200}", String::from_utf8_lossy(&entry.line)));
             }
@@ -129,7 +129,7 @@ impl Sandbox {
             true => self.grace.max(self.is_listening().then_some(SERVER_GRACE)),
             false => Some(Duration::ZERO),
         };
-        let stopping = self.container.engine.keeper().stop(self.container.id, grace);
+        let stopping = self.container.engine.supervisor().stop(self.container.id, grace);
         stopping.await.map_err(cannot("stop the container"))?;
         while self.is_running() {
             sleep(POLL_INTERVAL).await;

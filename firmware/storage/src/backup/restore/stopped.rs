@@ -17,7 +17,7 @@ impl StagedVolume {
     /// Fails if a running container uses the volume.
     pub async fn require_unused(&self) -> Result<()> {
         let (backups, name) = (&self.backups, &self.part.name);
-        let users = backups.engine.keeper().volume_users(name, self.directory.clone()).await;
+        let users = backups.engine.supervisor().volume_users(name, self.directory.clone()).await;
         if users.is_empty() {
             return Ok(());
         }

@@ -116,7 +116,7 @@ impl OffsiteFiles {
     /// Stages a path, and returns warnings about its metadata. restic writes by path, so it gets a
     /// directory outside any volume.
     pub(super) fn extract(&self, path: &VolumePath) -> Result<(Staging, Vec<String>)> {
-        let scratch = self.setup.engine.keeper().layout().volumes();
+        let scratch = self.setup.engine.supervisor().layout().volumes();
         fs::create_dir_all(&scratch)?;
         let staging = Staging::create(&File::open(scratch)?)?;
         let (saved, tree) = (self.saved_path(path)?, Place(&staging.directory, "tree".as_ref()));

@@ -126,10 +126,10 @@ impl Worker {
         if !self.device.is_some_and(|it| it.is_primary) {
             return;
         }
-        let keeper = self.node.disk.engine.keeper();
-        let users = timeout(USERS_TIMEOUT, keeper.volume_users(&self.name, None)).await;
+        let supervisor = self.node.disk.engine.supervisor();
+        let users = timeout(USERS_TIMEOUT, supervisor.volume_users(&self.name, None)).await;
         for id in users.unwrap_or_default() {
-            match keeper.signal(id, SIGKILL).await {
+            match supervisor.signal(id, SIGKILL).await {
                 Ok(()) => {
                     tracing::warn!(volume = self.name, %id, "replication: killed a container")
                 }
@@ -140,11 +140,11 @@ impl Worker {
 
     /// Stops standalone containers, and fails until none runs. The leader has stopped the tasks.
     async fn stop_users(&self) -> Outcome {
-        let keeper = self.node.disk.engine.keeper();
-        let users = timeout(USERS_TIMEOUT, keeper.volume_users(&self.name, None)).await;
+        let supervisor = self.node.disk.engine.supervisor();
+        let users = timeout(USERS_TIMEOUT, supervisor.volume_users(&self.name, None)).await;
         let users = users.map_err(|error| chain(&error))?;
         for id in &users {
-            keeper.stop(*id, None).await.map_err(|error| chain(&error))?;
+            supervisor.stop(*id, None).await.map_err(|error| chain(&error))?;
         }
         if users.is_empty() { Ok(()) } else { Err("a container still uses it".to_owned()) }
     }
@@ -154,7 +154,7 @@ impl Worker {
         let hold = match self.hold.take() {
             Some(hold) => hold,
             None => engine
-                .keeper()
+                .supervisor()
                 .reserve_volume(&self.name, directory)
                 .await
                 .map_err(|it| chain(&it))?,

@@ -48,7 +48,7 @@ impl Backups {
         keeps_displaced: bool,
     ) -> Result<Vec<String>> {
         // A volume that was removed or converted no longer leads to its checkpoint.
-        let (layout, own_key) = (self.engine.keeper().layout().clone(), staging_key(&key));
+        let (layout, own_key) = (self.engine.supervisor().layout().clone(), staging_key(&key));
         let own = Store {
             staging: Replacement::detached(&layout, &layout.volumes().join(&part.name), &own_key),
             layout,
@@ -79,7 +79,7 @@ impl Backups {
                 Err(error) => return Err(error),
             }
         }
-        self.engine.keeper().recheck_volumes();
+        self.engine.supervisor().recheck_volumes();
         Ok(notes)
     }
 }

@@ -6,7 +6,7 @@ use bramble_cluster::ContainerId;
 use nix::{libc, unistd::Pid};
 
 use super::{helper::Job, sessions::Asker, turn::State};
-use crate::{ContainerState, ExecId, KeeperEvent, Refusal, protocol::Answer};
+use crate::{ContainerState, ExecId, SupervisorEvent, Refusal, protocol::Answer};
 
 /// The maximum number of execs per node.
 const EXECS: usize = 256;
@@ -115,6 +115,6 @@ impl State {
             return;
         }
         self.execs.remove(&id);
-        self.broadcast(KeeperEvent::ExecExited { exec: id, code });
+        self.broadcast(SupervisorEvent::ExecExited { exec: id, code });
     }
 }

@@ -22,7 +22,7 @@ use nix::{
 
 use super::turn::State;
 use crate::{
-    ContainerStatus, KeeperEvent, Refusal,
+    ContainerStatus, SupervisorEvent, Refusal,
     packet::receive,
     protocol::{Answer, Call, MESSAGE_BYTES, Message, Request, VERSION},
 };
@@ -170,7 +170,7 @@ impl State {
         let statuses: Vec<ContainerStatus> =
             self.containers.iter().map(|(id, container)| container.status(*id)).collect();
         for status in statuses {
-            self.send(token, &Message::Event(KeeperEvent::Container(status)));
+            self.send(token, &Message::Event(SupervisorEvent::Container(status)));
         }
         let layout = &self.options.layout;
         let text = |path: &Path| path.to_string_lossy().into_owned();
@@ -186,7 +186,7 @@ impl State {
         self.send(asker.session, &Message::Answer { number: asker.number, result });
     }
 
-    pub(super) fn broadcast(&mut self, event: KeeperEvent) {
+    pub(super) fn broadcast(&mut self, event: SupervisorEvent) {
         let greeted: Vec<u64> = self
             .sessions
             .iter()

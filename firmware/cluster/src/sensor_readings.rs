@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// A node's current sensor readings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Vitals {
+#[serde(rename = "Vitals")]
+pub struct SensorReadings {
     /// CPU usage since the last reading, in thousandths of all cores.
     pub cpu_permille: u32,
     /// Non-reclaimable memory in use, in bytes.

@@ -12,14 +12,14 @@ use super::{Hierarchies, ROOT, below, is_unified};
 /// How to join the cgroup. Both methods avoid migrating a whole process, which takes a global
 /// kernel lock for several milliseconds.
 #[derive(Debug)]
-pub(crate) enum Entrance {
+pub(crate) enum JoinMethod {
     /// v2: the process is cloned into this cgroup directory.
     Unified(File),
     /// v1: the process moves its only thread by writing to each of these files.
     Each(Vec<PathBuf>),
 }
 
-impl Entrance {
+impl JoinMethod {
     /// Opens a container's cgroup. `first` is a pidfd of its PID 1.
     pub(crate) fn open(cgroup: &Path, first: &OwnedFd) -> io::Result<Self> {
         if !is_unified() {

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{KeeperOptions, turn::State};
+use super::{SupervisorOptions, turn::State};
 
 /// How often the watchdog is fed. The Raspberry Pi's expires after 15 s.
 const FEED_EVERY: Duration = Duration::from_secs(4);
@@ -18,11 +18,11 @@ const FEED_EVERY: Duration = Duration::from_secs(4);
 #[derive(Debug)]
 pub(super) struct Life {
     /// The heartbeat timeout after the handshake.
-    daemon_patience: Duration,
+    daemon_timeout: Duration,
     /// The timeout for the handshake.
-    start_patience: Duration,
+    start_timeout: Duration,
     /// How long the node may lack a responsive daemon.
-    board_patience: Duration,
+    node_timeout: Duration,
     /// When the current daemon was started, if there is one.
     started: Option<Instant>,
     /// Whether the current daemon has completed the handshake.
@@ -33,11 +33,11 @@ pub(super) struct Life {
 }
 
 impl Life {
-    pub(super) fn new(options: &KeeperOptions, now: Instant) -> Self {
+    pub(super) fn new(options: &SupervisorOptions, now: Instant) -> Self {
         Self {
-            daemon_patience: options.daemon_patience,
-            start_patience: options.start_patience,
-            board_patience: options.board_patience,
+            daemon_timeout: options.daemon_timeout,
+            start_timeout: options.start_timeout,
+            node_timeout: options.node_timeout,
             started: None,
             has_greeted: false,
             last_sign: now,
@@ -66,14 +66,14 @@ impl Life {
     pub(super) fn hung_at(&self) -> Option<Instant> {
         let started = self.started?;
         Some(match self.has_greeted {
-            true => self.last_sign.max(started) + self.daemon_patience,
-            false => started + self.start_patience,
+            true => self.last_sign.max(started) + self.daemon_timeout,
+            false => started + self.start_timeout,
         })
     }
 
     /// Whether the watchdog may still be fed.
     fn is_board_alive(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.last_sign) < self.board_patience
+        now.saturating_duration_since(self.last_sign) < self.node_timeout
     }
 }
 
@@ -112,7 +112,7 @@ mod tests {
     use crate::Layout;
 
     fn life(now: Instant) -> Life {
-        Life::new(&KeeperOptions::new(Layout::new("/r", "/d", "/c"), Vec::new()), now)
+        Life::new(&SupervisorOptions::new(Layout::new("/r", "/d", "/c"), Vec::new()), now)
     }
 
     #[test]
@@ -121,7 +121,7 @@ mod tests {
         let mut life = life(now);
         assert_eq!(life.hung_at(), None);
         life.begins(now);
-        assert_eq!(life.hung_at(), Some(now + life.start_patience));
+        assert_eq!(life.hung_at(), Some(now + life.start_timeout));
     }
 
     #[test]
@@ -132,7 +132,7 @@ mod tests {
         for second in 0..10 {
             let later = now + Duration::from_secs(second);
             life.sign(later);
-            assert_eq!(life.hung_at(), Some(later + life.daemon_patience));
+            assert_eq!(life.hung_at(), Some(later + life.daemon_timeout));
         }
         life.ends();
         assert_eq!(life.hung_at(), None);
@@ -145,8 +145,8 @@ mod tests {
         life.begins(now);
         life.sign(now);
         life.ends();
-        life.begins(now + life.daemon_patience);
-        assert!(life.is_board_alive(now + life.daemon_patience * 3));
-        assert!(!life.is_board_alive(now + life.board_patience));
+        life.begins(now + life.daemon_timeout);
+        assert!(life.is_board_alive(now + life.daemon_timeout * 3));
+        assert!(!life.is_board_alive(now + life.node_timeout));
     }
 }

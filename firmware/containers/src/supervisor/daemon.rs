@@ -14,7 +14,7 @@ use nix::{
     unistd::Pid,
 };
 
-use super::{KeeperEnd, api_socket::ApiSocket, exit_code, turn::State};
+use super::{SupervisorEnd, api_socket::ApiSocket, exit_code, turn::State};
 
 /// The initial restart delay.
 const FIRST_DELAY: Duration = Duration::from_millis(100);
@@ -86,7 +86,7 @@ impl State {
             // The daemon then binds the socket itself.
             Err(error) => tracing::warn!(%error, "failed to open the API socket"),
         }
-        let keeper = nix::unistd::getpid();
+        let supervisor = nix::unistd::getpid();
         // SAFETY: the closure makes system calls and allocates nothing.
         unsafe {
             command.pre_exec(move || {
@@ -94,7 +94,7 @@ impl State {
                 SigSet::empty().thread_set_mask()?;
                 // An orphaned daemon would needlessly hold the node's ports.
                 prctl::set_pdeathsig(Signal::SIGKILL)?;
-                if nix::unistd::getppid() != keeper {
+                if nix::unistd::getppid() != supervisor {
                     return Err(nix::errno::Errno::ESRCH.into());
                 }
                 Ok(())
@@ -123,17 +123,17 @@ impl State {
         }
         let now = Instant::now();
         match code {
-            exit_code::END => self.begin_end(KeeperEnd::Daemon),
-            exit_code::REBOOT => self.begin_end(KeeperEnd::Reboot),
-            exit_code::POWER_OFF => self.begin_end(KeeperEnd::PowerOff),
-            exit_code::REFUSED => self.begin_end(KeeperEnd::Refused),
+            exit_code::END => self.begin_end(SupervisorEnd::Daemon),
+            exit_code::REBOOT => self.begin_end(SupervisorEnd::Reboot),
+            exit_code::POWER_OFF => self.begin_end(SupervisorEnd::PowerOff),
+            exit_code::REFUSED => self.begin_end(SupervisorEnd::Refused),
             exit_code::RESTART => self.daemon.start_at = Some(now),
             code => {
                 tracing::warn!(code, "the daemon exited; restarting it");
                 self.daemon.retry(now, self.options.longest_restart_delay);
                 if self.options.failures_max.is_some_and(|most| self.daemon.failures >= most) {
                     tracing::error!("the daemon keeps failing; rebooting the node");
-                    self.begin_end(KeeperEnd::Reboot);
+                    self.begin_end(SupervisorEnd::Reboot);
                 }
             }
         }

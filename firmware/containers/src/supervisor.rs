@@ -33,7 +33,7 @@ use crate::Layout;
 
 /// The supervisor's configuration.
 #[derive(Debug, Clone)]
-pub struct KeeperOptions {
+pub struct SupervisorOptions {
     /// The paths to use. Missing directories are created.
     pub layout: Layout,
     /// The daemon's program and arguments. The supervisor restarts it whenever it exits, except as
@@ -49,11 +49,11 @@ pub struct KeeperOptions {
     /// The maximum number of concurrent helpers.
     pub helpers: usize,
     /// The heartbeat timeout, after which the daemon is killed and restarted.
-    pub daemon_patience: Duration,
+    pub daemon_timeout: Duration,
     /// The timeout from a daemon's start to its handshake.
-    pub start_patience: Duration,
+    pub start_timeout: Duration,
     /// How long the node may lack a responsive daemon before the watchdog is no longer fed.
-    pub board_patience: Duration,
+    pub node_timeout: Duration,
     /// How many startup failures of the daemon cause a reboot. Set during a trial boot, so that the
     /// previous system is restored.
     pub failures_max: Option<u32>,
@@ -62,7 +62,7 @@ pub struct KeeperOptions {
     pub watchdog: Option<Arc<fs::File>>,
 }
 
-impl KeeperOptions {
+impl SupervisorOptions {
     /// The default options for a layout and a daemon.
     pub fn new(layout: Layout, daemon: Vec<OsString>) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -73,9 +73,9 @@ impl KeeperOptions {
             daemon_grace: Duration::from_secs(45),
             longest_restart_delay: Duration::from_secs(10),
             helpers: cores + 2,
-            daemon_patience: Duration::from_secs(20),
-            start_patience: Duration::from_secs(90),
-            board_patience: Duration::from_secs(600),
+            daemon_timeout: Duration::from_secs(20),
+            start_timeout: Duration::from_secs(90),
+            node_timeout: Duration::from_secs(600),
             failures_max: None,
             watchdog: None,
         }
@@ -98,7 +98,7 @@ pub mod exit_code {
 
 /// Why the supervisor exited. All containers have been stopped and cleaned up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum KeeperEnd {
+pub enum SupervisorEnd {
     /// It received a termination signal.
     Signal,
     /// The daemon requested a shutdown.
@@ -113,7 +113,7 @@ pub enum KeeperEnd {
 
 /// The supervisor failed to start.
 #[derive(Debug, thiserror::Error)]
-pub enum KeeperError {
+pub enum SupervisorError {
     /// Another supervisor is running.
     #[error("{path} is locked by another supervisor: is Bramble already running?")]
     Taken {
@@ -144,7 +144,7 @@ pub enum KeeperError {
 ///
 /// Must be called while this process is single-threaded. Cleans up after the previous supervisor,
 /// then starts the daemon.
-pub fn run(options: KeeperOptions) -> Result<KeeperEnd, KeeperError> {
+pub fn run(options: SupervisorOptions) -> Result<SupervisorEnd, SupervisorError> {
     let mut state = State::begin(options)?;
     loop {
         if let Some(end) = state.turn()? {

@@ -23,7 +23,7 @@ pub enum Health {
 
 /// A container's health check status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Checkup {
+pub struct HealthStatus {
     /// The current health.
     pub health: Health,
     /// The number of consecutive failures that count towards the retries.
@@ -47,4 +47,4 @@ pub struct Probe {
 
 /// The health status of running containers. A container without an entry has not been inspected
 /// yet.
-pub type Checkups = Arc<BTreeMap<ContainerId, Arc<Checkup>>>;
+pub type HealthStatuses = Arc<BTreeMap<ContainerId, Arc<HealthStatus>>>;

@@ -4,13 +4,13 @@ use std::{fs, time::Instant};
 
 use nix::sys::signal::Signal;
 
-use super::{KeeperEnd, previous, turn::State};
+use super::{SupervisorEnd, previous, turn::State};
 use crate::logs::LogStore;
 
 /// A shutdown in progress.
 #[derive(Debug)]
 pub(super) struct Ending {
-    end: KeeperEnd,
+    end: SupervisorEnd,
     /// The daemon's deadline; `None` once it has exited.
     daemon_until: Option<Instant>,
     are_containers_told: bool,
@@ -25,7 +25,7 @@ impl Ending {
 
 impl State {
     /// Begins the shutdown. A second call skips all grace periods.
-    pub(super) fn begin_end(&mut self, end: KeeperEnd) {
+    pub(super) fn begin_end(&mut self, end: SupervisorEnd) {
         if let Some(ending) = &mut self.ending {
             ending.is_hurried = true;
             ending.daemon_until = Some(Instant::now());
@@ -62,7 +62,7 @@ impl State {
     }
 
     /// If everything has stopped, cleans up and returns the reason for the shutdown.
-    pub(super) fn ended(&mut self) -> Option<KeeperEnd> {
+    pub(super) fn ended(&mut self) -> Option<SupervisorEnd> {
         let ending = self.ending.as_ref()?;
         let is_quiet = self.daemon.pid().is_none()
             && ending.are_containers_told

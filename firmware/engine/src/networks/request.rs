@@ -12,14 +12,14 @@ use crate::endpoint::Endpoint;
 /// An invalid network setting.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid {what}: {text:?}")]
-pub struct InvalidWish {
+pub struct InvalidNetworkRequest {
     what: &'static str,
     text: String,
 }
 
 /// A container's parsed network settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Wishes {
+pub(crate) struct NetworkRequest {
     /// The networks to join.
     pub(super) places: Vec<WantedPlace>,
     /// The ports to publish.
@@ -76,7 +76,7 @@ pub(crate) fn places(
     endpoints
 }
 
-impl Wishes {
+impl NetworkRequest {
     /// Parses the settings.
     ///
     /// # Errors
@@ -85,7 +85,7 @@ impl Wishes {
         config: &Config,
         host: &HostConfig,
         endpoints: &BTreeMap<String, Endpoint>,
-    ) -> Result<Self, InvalidWish> {
+    ) -> Result<Self, InvalidNetworkRequest> {
         let places = endpoints.iter().map(|(network, endpoint)| place(network, endpoint));
         let mut ports = Vec::new();
         for (port, bindings) in &host.port_bindings {
@@ -114,11 +114,11 @@ impl Wishes {
 
 const PORT: &str = "port specification";
 
-fn invalid(what: &'static str, text: &str) -> InvalidWish {
-    InvalidWish { what, text: text.to_owned() }
+fn invalid(what: &'static str, text: &str) -> InvalidNetworkRequest {
+    InvalidNetworkRequest { what, text: text.to_owned() }
 }
 
-fn place(network: &str, endpoint: &Endpoint) -> Result<WantedPlace, InvalidWish> {
+fn place(network: &str, endpoint: &Endpoint) -> Result<WantedPlace, InvalidNetworkRequest> {
     let asked = [&endpoint.ipam_config.ipv4_address, &endpoint.ipam_config.ipv6_address];
     let ips = asked
         .into_iter()
@@ -147,7 +147,7 @@ fn place(network: &str, endpoint: &Endpoint) -> Result<WantedPlace, InvalidWish>
 }
 
 /// Parses a MAC address such as `02:42:ac:11:00:09`.
-fn hardware_address(text: &str) -> Result<[u8; 6], InvalidWish> {
+fn hardware_address(text: &str) -> Result<[u8; 6], InvalidNetworkRequest> {
     let bytes = text.split([':', '-']).map(|byte| u8::from_str_radix(byte, 16).ok());
     let bytes: Option<Vec<u8>> = bytes.collect();
     let bytes = bytes.and_then(|bytes| <[u8; 6]>::try_from(bytes).ok());
@@ -156,7 +156,7 @@ fn hardware_address(text: &str) -> Result<[u8; 6], InvalidWish> {
 }
 
 /// Parses a container port such as `80/tcp` or `80`.
-fn target(text: &str) -> Result<(u16, PortProtocol), InvalidWish> {
+fn target(text: &str) -> Result<(u16, PortProtocol), InvalidNetworkRequest> {
     let (port, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     let protocol = match protocol {
         "tcp" => Some(PortProtocol::Tcp),
@@ -168,7 +168,7 @@ fn target(text: &str) -> Result<(u16, PortProtocol), InvalidWish> {
     port.zip(protocol).ok_or_else(|| invalid(PORT, text))
 }
 
-fn bound(binding: &PortBinding) -> Result<WantedPort, InvalidWish> {
+fn bound(binding: &PortBinding) -> Result<WantedPort, InvalidNetworkRequest> {
     let PortBinding { host_ip, host_port } = binding;
     let ip = match host_ip.as_str() {
         "" => None,
@@ -195,15 +195,15 @@ mod tests {
 
     use super::*;
 
-    fn read(host: serde_json::Value) -> Result<Wishes, InvalidWish> {
+    fn read(host: serde_json::Value) -> Result<NetworkRequest, InvalidNetworkRequest> {
         let host = serde_json::from_value(host).unwrap();
         let config = json!({"ExposedPorts": {"80/tcp": {}, "53/udp": {}}});
-        Wishes::read(&serde_json::from_value(config).unwrap(), &host, &BTreeMap::new())
+        NetworkRequest::read(&serde_json::from_value(config).unwrap(), &host, &BTreeMap::new())
     }
 
     #[test]
     fn ports_are_read_as_dockers_client_writes_them() {
-        let wishes = read(json!({
+        let request = read(json!({
             "PortBindings": {
                 "80/tcp": [
                     {"HostIp": "127.0.0.1", "HostPort": "8080"},
@@ -213,7 +213,7 @@ mod tests {
             },
             "PublishAllPorts": true,
         }));
-        let ports: Vec<_> = wishes
+        let ports: Vec<_> = request
             .unwrap()
             .ports
             .iter()

@@ -23,7 +23,7 @@ use nix::{
 };
 
 use super::{
-    KeeperEnd, KeeperError, KeeperOptions,
+    SupervisorEnd, SupervisorError, SupervisorOptions,
     attachments::Attachment,
     containers::Container,
     daemon::Daemon,
@@ -57,7 +57,7 @@ const PANIC_PAUSE: Duration = Duration::from_millis(100);
 /// The supervisor's state.
 #[derive(Debug)]
 pub(super) struct State {
-    pub(super) options: KeeperOptions,
+    pub(super) options: SupervisorOptions,
     pub(super) executable: Executable,
     pub(super) hierarchies: Hierarchies,
     pub(super) poller: Poller,
@@ -87,15 +87,15 @@ pub(super) struct State {
 
 impl State {
     /// Locks and cleans the run directory, and starts the daemon.
-    pub(super) fn begin(options: KeeperOptions) -> Result<Self, KeeperError> {
+    pub(super) fn begin(options: SupervisorOptions) -> Result<Self, SupervisorError> {
         let layout = &options.layout;
         for folder in [layout.run_dir().to_owned(), layout.bundles(), layout.oci_states()] {
             let mut builder = fs::DirBuilder::new();
             builder.recursive(true).mode(0o700);
-            builder.create(&folder).map_err(|source| KeeperError::File { path: folder, source })?;
+            builder.create(&folder).map_err(|source| SupervisorError::File { path: folder, source })?;
         }
         let lock = take_lock(&layout.lock())?;
-        let system = |what| move |source: io::Error| KeeperError::System { what, source };
+        let system = |what| move |source: io::Error| SupervisorError::System { what, source };
         if std::process::id() != 1 {
             prctl::set_child_subreaper(true)
                 .map_err(|error| system("become a subreaper")(error.into()))?;
@@ -108,7 +108,7 @@ impl State {
         let containers = previous::clean(layout, &hierarchies);
         let signals = catch_signals().map_err(system("catch signals"))?;
         let listener = sessions::listen(&layout.socket())
-            .map_err(|source| KeeperError::File { path: layout.socket(), source })?;
+            .map_err(|source| SupervisorError::File { path: layout.socket(), source })?;
         let poller = Poller::new().map_err(system("poll"))?;
         poller.add(signals.as_fd(), SIGNALS).map_err(system("poll signals"))?;
         poller.add(&listener, LISTENER).map_err(system("poll the socket"))?;
@@ -141,12 +141,12 @@ impl State {
     }
 
     /// Runs one iteration of the event loop. Returns `Some` when the shutdown is complete.
-    pub(super) fn turn(&mut self) -> Result<Option<KeeperEnd>, KeeperError> {
+    pub(super) fn turn(&mut self) -> Result<Option<SupervisorEnd>, SupervisorError> {
         let limit = self.next_deadline().map(|at| at.saturating_duration_since(Instant::now()));
         let ready = self
             .poller
             .wait(limit)
-            .map_err(|source| KeeperError::System { what: "wait", source })?;
+            .map_err(|source| SupervisorError::System { what: "wait", source })?;
         // A panic may leave a change half applied, but that is better than losing the node.
         let turned = catch_unwind(AssertUnwindSafe(|| {
             for ready in ready {
@@ -180,7 +180,7 @@ impl State {
         while let Ok(Some(signal)) = self.signals.read_signal() {
             match Signal::try_from(i32::try_from(signal.ssi_signo).unwrap_or(0)) {
                 Ok(Signal::SIGCHLD) => self.reap(),
-                Ok(Signal::SIGTERM | Signal::SIGINT) => self.begin_end(KeeperEnd::Signal),
+                Ok(Signal::SIGTERM | Signal::SIGINT) => self.begin_end(SupervisorEnd::Signal),
                 _ => {}
             }
         }
@@ -225,12 +225,12 @@ impl State {
     }
 }
 
-fn take_lock(path: &Path) -> Result<Flock<fs::File>, KeeperError> {
-    let fail = |source| KeeperError::File { path: path.to_owned(), source };
+fn take_lock(path: &Path) -> Result<Flock<fs::File>, SupervisorError> {
+    let fail = |source| SupervisorError::File { path: path.to_owned(), source };
     let file =
         fs::File::options().create(true).write(true).truncate(false).open(path).map_err(fail)?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, error)| match error {
-        nix::errno::Errno::EWOULDBLOCK => KeeperError::Taken { path: path.to_owned() },
+        nix::errno::Errno::EWOULDBLOCK => SupervisorError::Taken { path: path.to_owned() },
         error => fail(error.into()),
     })
 }

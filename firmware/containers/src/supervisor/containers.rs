@@ -18,7 +18,7 @@ use super::{
     turn::State,
 };
 use crate::{
-    ContainerExit, ContainerState, ContainerStatus, KeeperEvent, Layout, Refusal,
+    ContainerExit, ContainerState, ContainerStatus, SupervisorEvent, Layout, Refusal,
     logs::Ring,
     protocol::{Answer, Order, OrderV1, StatusFile},
 };
@@ -44,7 +44,7 @@ pub(super) struct Container {
     pub(super) stdin: Option<OwnedFd>,
     pub(super) kill_at: Option<Instant>,
     /// The grace period of a stop that was requested before the container was running.
-    stop_wish: Option<Duration>,
+    stop_request: Option<Duration>,
     pub(super) cleaning: Option<Cleaning>,
     /// Pending start and remove requests.
     pub(super) starters: Vec<Asker>,
@@ -64,7 +64,7 @@ impl Container {
             started_at: Timestamp::default(),
             stdin: None,
             kill_at: None,
-            stop_wish: None,
+            stop_request: None,
             cleaning: None,
             starters: Vec::new(),
             removers: Vec::new(),
@@ -151,7 +151,7 @@ impl State {
         let grace = grace.map_or_else(|| container.grace(), |grace| grace.min(LONGEST_GRACE));
         match container.state {
             ContainerState::Starting => {
-                container.stop_wish = Some(grace);
+                container.stop_request = Some(grace);
                 self.forget_queued_start(id, "the container was stopped before it started");
             }
             ContainerState::Running { .. } => {
@@ -190,7 +190,7 @@ impl State {
         };
         container.removers.push(asker);
         container.signal(libc::SIGKILL);
-        container.stop_wish = Some(Duration::ZERO);
+        container.stop_request = Some(Duration::ZERO);
         self.forget_queued_start(id, "the container was removed before it started");
         self.finish_removal(id);
         Ok(None)
@@ -205,7 +205,7 @@ impl State {
         let askers = std::mem::take(&mut container.removers);
         self.containers.remove(&id);
         drop(fs::remove_dir_all(self.options.layout.bundle(id)));
-        self.broadcast(KeeperEvent::Removed { id });
+        self.broadcast(SupervisorEvent::Removed { id });
         for asker in askers {
             self.answer(asker, Ok(Answer::Done));
         }
@@ -222,14 +222,14 @@ impl State {
         container.state = ContainerState::Running { pid, since: container.started_at };
         container.save(&self.options.layout, id);
         let starters = std::mem::take(&mut container.starters);
-        let wish = container.stop_wish.take();
+        let request = container.stop_request.take();
         self.tell(id);
         for asker in starters {
             self.answer(asker, Ok(Answer::Started { pid }));
         }
         if let Some((_, code)) = early_end {
             self.container_ended(id, code);
-        } else if let Some(grace) = wish {
+        } else if let Some(grace) = request {
             drop(self.stop(id, Some(grace)));
         }
     }
@@ -314,7 +314,7 @@ impl State {
     pub(super) fn tell(&mut self, id: ContainerId) {
         if let Some(container) = self.containers.get(&id) {
             let status = container.status(id);
-            self.broadcast(KeeperEvent::Container(status));
+            self.broadcast(SupervisorEvent::Container(status));
         }
     }
 }

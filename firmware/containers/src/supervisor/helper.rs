@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// A helper that has not reported within this time is killed.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of queued jobs.
 const QUEUE: usize = 2_048;
 
@@ -133,7 +133,7 @@ impl State {
         let pid = Pid::from_raw(i32::try_from(spawned?.id()).unwrap_or(0));
         let token = self.token();
         self.poller.add(control.as_fd(), token)?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let helper = Helper { pid, control, subject, has_reported: false, deadline };
         self.helpers.insert(token, helper);
         Ok(())
@@ -260,7 +260,7 @@ impl State {
 
     pub(super) fn kill_slow_helpers(&mut self, now: Instant) {
         for helper in self.helpers.values_mut().filter(|helper| helper.deadline <= now) {
-            helper.deadline = now + PATIENCE;
+            helper.deadline = now + TIMEOUT;
             // SAFETY: signals a child that has not been reaped, so its PID cannot have been reused.
             unsafe { libc::kill(helper.pid.as_raw(), libc::SIGKILL) };
         }
