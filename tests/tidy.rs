@@ -94,14 +94,14 @@ fn import_table() -> BTreeMap<String, BTreeSet<String>> {
 #[test]
 fn confined_crates_are_used_only_in_their_allowed_paths() {
     for_each_source(&root().join("firmware"), &mut |path, text| {
-        for (name, homes, reason) in CONFINED {
-            let is_home = homes.iter().any(|home| relative(path).starts_with(home));
+        for (name, allowed_paths, reason) in CONFINED {
+            let is_allowed = allowed_paths.iter().any(|home| relative(path).starts_with(home));
             let is_test =
                 relative(path).ends_with("/tests.rs") || relative(path).contains("/tests/");
             let is_named = !is_test && code_lines(text).any(|line| line.contains(name));
             assert!(
-                is_home || !is_named,
-                "{}: {name} belongs in {homes:?}: {reason}",
+                is_allowed || !is_named,
+                "{}: {name} belongs in {allowed_paths:?}: {reason}",
                 relative(path)
             );
         }

@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(200);
 const PASSWORD: &str = "open sesame";
 /// Sets the admin password in `bramble.toml` with one hash round. The usual number takes an
 /// emulated board 10 s or more.
-pub const OWNER: &str = "[owner]\npassword = 'pbkdf2-sha256:1:00000000000000000000000000000000:\
+pub const ADMIN_CONFIG: &str = "[owner]\npassword = 'pbkdf2-sha256:1:00000000000000000000000000000000:\
     ca016e1dffd0632e6362accfdf8e64b21db6196765f35005529045e40ad0a7ed'\n";
 
 /// A computer with a stock resolver for `.local` names.

@@ -5,7 +5,7 @@ use std::fs;
 use crate::{
     busybox,
     command::{both, given, run, wait_for},
-    computer::{Computer, OWNER},
+    computer::{Computer, ADMIN_CONFIG},
     dhcp,
     disk_station::{DiskStation, NAME, PASSWORD, USER},
     machine::{API_READY, BOOT, Machine, Model, Settings},
@@ -30,7 +30,7 @@ impl Home {
         let key = segment.key();
         board
             .card()
-            .configure(&format!("[board]\nhostname = 'pi'\n[cluster]\nkey = '{key}'\n{OWNER}"));
+            .configure(&format!("[board]\nhostname = 'pi'\n[cluster]\nkey = '{key}'\n{ADMIN_CONFIG}"));
         board.boot().wait_for(FOUNDING, BOOT);
         let computer = Computer::new(&segment);
         computer.log_in(&format!("https://{}", dhcp::address(1)));

@@ -17,7 +17,7 @@ use bramble_tests::{figures, registry};
 
 use crate::{
     command::{both, given, in_namespace, run, try_run, wait_for},
-    computer::{Computer, OWNER},
+    computer::{Computer, ADMIN_CONFIG},
     dice::{Dice, fresh_seed},
     machine::{BOOT, Machine},
     one_board::FOUNDING,
@@ -58,7 +58,7 @@ fn every_image_is_intact_after_a_power_cut_during_a_transfer() {
     let registry = Registry::start(&segment);
     let mut board = Machine::parallel(&segment, 1);
     board.card().configure(&format!(
-        "[cluster]\nkey = \"{}\"\n[images]\ninsecure_registries = [\"{REGISTRY}\"]\n{OWNER}",
+        "[cluster]\nkey = \"{}\"\n[images]\ninsecure_registries = [\"{REGISTRY}\"]\n{ADMIN_CONFIG}",
         segment.key()
     ));
     board.boot().wait_for(FOUNDING, BOOT);

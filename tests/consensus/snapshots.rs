@@ -1,6 +1,6 @@
 //! Log compaction, and snapshot transfer to new members.
 
-use bramble_cluster::{Command, DocumentId, DocumentKind, DocumentSpec, JoinSecrets, limits};
+use bramble_cluster::{Command, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, JoinSecrets, limits};
 
 use crate::board::{Boards, missing, wait_until};
 
@@ -58,15 +58,15 @@ fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
     boards.found(0);
     for number in 1..=6_u8 {
         let content: Vec<u8> = (number..=251).cycle().take(limits::CONFIG_BYTES).collect();
-        let spec = Box::new(DocumentSpec {
-            kind: DocumentKind::Config,
+        let spec = Box::new(SecretOrConfigSpec {
+            kind: SecretOrConfigKind::Config,
             name: format!("large-{number}"),
             labels: Default::default(),
             content: content.into(),
             has_templates: false,
         });
-        let id = DocumentId::from_random(number.into());
-        let outcome = boards.propose(0, Command::CreateDocument { id, spec });
+        let id = SecretOrConfigId::from_random(number.into());
+        let outcome = boards.propose(0, Command::CreateSecretOrConfig { id, spec });
         outcome.expect("it is committed").expect("it is applied");
     }
     write_much(&boards, 0);
@@ -74,7 +74,7 @@ fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
     boards.await_agreement(0..2);
     let snapshot = std::fs::metadata(boards.folder(1).join("snapshot/snapshot"));
     assert!(snapshot.expect("a snapshot was installed").len() > 6_000_000);
-    assert_eq!(boards.state(1).documents(), boards.state(0).documents());
+    assert_eq!(boards.state(1).secrets_and_configs(), boards.state(0).secrets_and_configs());
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! `$BRAMBLE_BINARY`; `tests/run fleet` provides all of it. Each test has a lab of its own and
 //! removes it.
 
-mod access;
+mod credential;
 mod adopted_disks;
 mod api_socket;
 mod app_store;

@@ -8,8 +8,8 @@ use crate::{
 };
 
 /// Runs `skopeo` on the client computer with the named credentials.
-fn skopeo(computer: &Computer, access: &str, arguments: &[&str]) -> Result<String, String> {
-    let certificates = computer.bundle(access).join("registry");
+fn skopeo(computer: &Computer, credential: &str, arguments: &[&str]) -> Result<String, String> {
+    let certificates = computer.bundle(credential).join("registry");
     let mut command: Command = computer.command("skopeo");
     command.arg("--insecure-policy").arg(arguments[0]);
     let kind = match arguments[0] {
@@ -49,17 +49,17 @@ fn an_image_pushed_to_one_node_runs_on_all_and_can_be_pulled_from_each() {
         reach().is_ok_and(|tags| tags.contains("\"1\""))
     });
     let copy = format!("oci-archive:{}/web.tar", computer.folder.display());
-    for (access, from) in [("laptop", "10.67.0.2:7500"), ("guest", "10.67.0.3:5000")] {
+    for (credential, from) in [("laptop", "10.67.0.2:7500"), ("guest", "10.67.0.3:5000")] {
         let from = format!("docker://{from}/team/web:1");
-        skopeo(&computer, access, &["copy", &from, &copy]).expect("it may pull");
-        if access == "laptop" {
+        skopeo(&computer, credential, &["copy", &from, &copy]).expect("it may pull");
+        if credential == "laptop" {
             let to = "docker://10.67.0.2:5000/team/copy:2";
-            skopeo(&computer, access, &["copy", &copy, to]).expect("it may push");
+            skopeo(&computer, credential, &["copy", &copy, to]).expect("it may push");
             lab.docker(3, &["service", "update", "--image", "localhost:5000/team/copy:2", "web"]);
             fs::remove_file(computer.folder.join("web.tar")).expect("it was written");
         } else {
             let to = "docker://10.67.0.1:5000/team/copy:3";
-            let refused = skopeo(&computer, access, &["copy", &copy, to]).expect_err("it may not");
+            let refused = skopeo(&computer, credential, &["copy", &copy, to]).expect_err("it may not");
             assert!(refused.contains("denied"), "{refused}");
         }
     }

@@ -87,15 +87,15 @@ fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
 fn metrics_credentials_read_nothing_else() {
     let lab = crate::lab::Lab::up(1);
     let (host, directory) = (lab.docker_host(1), lab.folder().join("scraper"));
-    let access = |arguments: &[&str]| {
+    let credential = |arguments: &[&str]| {
         let mut command = std::process::Command::new(crate::lab::binary());
         command.env("DOCKER_HOST", &host).args(["cluster", "access"]).args(arguments);
         let output = command.current_dir(lab.folder()).output().unwrap();
         assert!(output.status.success(), "{}", both(&output));
         both(&output)
     };
-    access(&["add", "scraper", "--out", "scraper", "--metrics-only"]);
-    assert!(access(&["ls"]).contains("metrics"));
+    credential(&["add", "scraper", "--out", "scraper", "--metrics-only"]);
+    assert!(credential(&["ls"]).contains("metrics"));
     let status = |credentials: &str, target: &str| {
         let curl = "curl -sk -m 10 --noproxy '*' -o /dev/null -w '%{http_code}'";
         let line = format!("{curl} {credentials} https://10.67.0.1:{target}");
@@ -113,7 +113,7 @@ fn metrics_credentials_read_nothing_else() {
         }
         assert_eq!(status(credentials, "5000/v2/_catalog"), "401");
     }
-    access(&["rm", "scraper"]);
+    credential(&["rm", "scraper"]);
     for (credentials, base) in ways {
         lab.wait("they are revoked", || status(credentials, &format!("{base}/metrics")) != "200");
     }

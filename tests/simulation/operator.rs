@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{
     Availability, Cluster, ClusterId, ClusterSpec, ClusterState, Command, Constraint,
-    ConstraintOperator, ContainerId, ContainerSpec, Content, EndpointSpec, FailureAction, Guest,
-    GuestPlace, ImageReference, JoinSecrets, Labels, Mount, MountKind, Network, NetworkAttachment,
+    ConstraintOperator, ContainerId, ContainerSpec, Content, EndpointSpec, FailureAction, AttachedContainer,
+    OverlayAttachment, ImageReference, JoinSecrets, Labels, Mount, MountKind, Network, NetworkAttachment,
     NetworkId, NetworkSpec, NodeState, OnPartition, Placement, ResourceLimits, RestartCondition,
     RestartPolicy, Service, ServiceId, ServiceMode, ServiceSpec, SpreadPreference, TaskSpec,
     Timestamp, UpdateConfig, UpdateOrder, VOLUME_LABEL, Version,
@@ -22,7 +22,7 @@ use super::{
 /// The maximum number of services.
 const SERVICES: usize = 5;
 /// The maximum number of standalone containers, which would otherwise exhaust a network.
-const GUESTS: usize = 20;
+const ATTACHED_CONTAINERS: usize = 20;
 /// The maximum number of networks. Every third service joins all, so planning would keep slowing
 /// down.
 const NETWORKS: usize = 5;
@@ -39,8 +39,8 @@ impl World {
         }
         let Some((term, ..)) = self.leader() else { return };
         if let Some(command) = self.operator_command() {
-            let guest = self.leader().and_then(|(_, _, state)| attachment_command(state, self.operator_commands));
-            self.propose(term, [command].into_iter().chain(guest).collect(), Origin::Operator);
+            let attached = self.leader().and_then(|(_, _, state)| attachment_command(state, self.operator_commands));
+            self.propose(term, [command].into_iter().chain(attached).collect(), Origin::Operator);
         }
     }
 
@@ -146,15 +146,15 @@ fn network_command(state: &ClusterState, number: u64) -> Option<Command> {
 /// Attaches or removes a standalone container.
 fn attachment_command(state: &ClusterState, number: u64) -> Option<Command> {
     let network = state.networks().values().find(|network| !network.spec.is_ingress)?;
-    if number.is_multiple_of(3) || state.guests().len() >= GUESTS {
-        return state.guests().keys().next().map(|id| Command::RemoveGuest { id: *id });
+    if number.is_multiple_of(3) || state.attached_containers().len() >= ATTACHED_CONTAINERS {
+        return state.attached_containers().keys().next().map(|id| Command::RemoveAttachedContainer { id: *id });
     }
     let place = usize::try_from(number).ok()? % state.nodes().len().max(1);
     let node = *state.nodes().keys().nth(place)?;
     let names = vec![format!("guest-{number}")];
-    let places = vec![GuestPlace { network: network.id, names, ips: Vec::new() }];
+    let places = vec![OverlayAttachment { network: network.id, names, ips: Vec::new() }];
     let id = ContainerId::from_random(number.into());
-    Some(Command::PutGuest(Box::new(Guest { id, node, places, ..Guest::default() })))
+    Some(Command::PutAttachedContainer(Box::new(AttachedContainer { id, node, places, ..AttachedContainer::default() })))
 }
 
 /// Puts every third service on all networks.

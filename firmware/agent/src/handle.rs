@@ -10,7 +10,7 @@ use std::{
 };
 
 use bramble_cluster::{
-    AssignedTask, Assignment, ClusterId, Content, DocumentId, Generation, NetworkMap,
+    AssignedTask, Assignment, ClusterId, Content, SecretOrConfigId, Generation, NetworkMap,
     NodeDescription, NodeId, TaskId, Timestamp, SensorReadings,
 };
 use bramble_containers::{ContainerStatus, Supervisor, LogError, LogQuery, LogReader};
@@ -284,14 +284,14 @@ impl Agent {
 
     /// Waits until the newest content of a secret or config differs from `known`, and returns it.
     /// It is `None` while no task on this node needs it.
-    pub async fn document_changed(
+    pub async fn secret_or_config_changed(
         &self,
-        id: DocumentId,
+        id: SecretOrConfigId,
         known: Option<&Content>,
     ) -> Option<Content> {
         let newest = |current: &Current| {
-            let found = current.assignment.documents.iter().rfind(|(source, _)| source.id == id);
-            found.map(|(_, document)| document.content.clone())
+            let found = current.assignment.secrets_and_configs.iter().rfind(|(source, _)| source.id == id);
+            found.map(|(_, object)| object.content.clone())
         };
         let mut orders = self.0.orders.subscribe();
         let current = orders.wait_for(|current| newest(current).as_ref() != known).await.ok()?;

@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     content::{Content, owning_rootfs},
     devices::{self, Devices},
-    documents::{self, Documents},
+    secrets_and_configs::{self, SecretsAndConfigs},
     images::Images,
     links::linked,
     template::{self, BoardFacts},
@@ -161,11 +161,11 @@ impl Jobs {
     }
 
     /// Creates a task's root file system and bundle.
-    pub(crate) fn prepare(&mut self, task: AssignedTask, documents: Documents) {
+    pub(crate) fn prepare(&mut self, task: AssignedTask, objects: SecretsAndConfigs) {
         let (tools, turn, id) = (self.tools.clone(), self.turn(task.id), task.id);
         self.running.spawn(async move {
             let _turn = turn.take().await;
-            let prepared = tools.prepare(task, documents, &turn.give_up).await;
+            let prepared = tools.prepare(task, objects, &turn.give_up).await;
             Done { id, outcome: Outcome::Prepared(prepared) }
         });
     }
@@ -239,7 +239,7 @@ impl Tools {
     async fn prepare(
         &self,
         task: AssignedTask,
-        documents: Documents,
+        objects: SecretsAndConfigs,
         give_up: &CancellationToken,
     ) -> Result<(), String> {
         // Only the long waits can be cancelled. The other steps are short, and are cleaned up
@@ -265,7 +265,7 @@ impl Tools {
         self.share_name_files(&task, &mut spec);
         // Take the permit only now, so that quick local work does not queue behind downloads.
         let _slot = self.preparing.acquire().await.map_err(|error| chain(&error))?;
-        let files = documents::files(&task, &board, &spec, &documents);
+        let files = secrets_and_configs::files(&task, &board, &spec, &objects);
         let files = files.map_err(|error| chain(&error))?;
         let spec = self.effective_spec(&task, spec, image).await?;
         let name = rootfs_name(task.id);
@@ -336,7 +336,7 @@ impl Tools {
             let (source, target) =
                 (bundle.join(name).display().to_string(), format!("/etc/{name}"));
             let is_set = spec.mounts.iter().any(|it| it.target == target)
-                || spec.documents.iter().any(|it| it.target == target);
+                || spec.secrets_and_configs.iter().any(|it| it.target == target);
             if !is_set {
                 let kind = MountKind::Bind { source, propagation: Propagation::Private };
                 spec.mounts.push(Mount { kind, target, is_read_only: false });

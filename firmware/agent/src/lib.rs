@@ -27,7 +27,7 @@ mod clock;
 mod cold_start;
 mod content;
 mod devices;
-mod documents;
+mod secrets_and_configs;
 mod error;
 mod handle;
 mod images;
@@ -50,7 +50,7 @@ mod work;
 
 pub use clock::LoadClockError;
 pub use cold_start::COLD_START_FILE;
-pub use documents::expand;
+pub use secrets_and_configs::expand;
 pub use error::{AgentError, StartError};
 pub use handle::{Agent, AgentConfig, LINKS, LocalContainer, RESOLV_CONF};
 pub use session::{Describe, Managers, witness::keep_witness_session};

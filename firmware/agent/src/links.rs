@@ -16,7 +16,7 @@ pub(crate) fn linked(task: &AssignedTask) -> LinkedContainer {
     let resolvers = task.spec.container.dns_servers.iter();
     LinkedContainer {
         places: task.attachments.clone(),
-        home_places: task.home_places.clone(),
+        lan_interfaces: task.lan_interfaces.clone(),
         resolvers: resolvers.filter_map(|server| server.parse().ok()).collect(),
         gate: task.gate.clone(),
         identity: identity(task),

@@ -8,7 +8,7 @@ use bramble_threads::JoinSet;
 use tokio::{sync::watch, time::sleep};
 
 use crate::{
-    documents::{self, Documents},
+    secrets_and_configs::{self, SecretsAndConfigs},
     error::AgentError,
     orders::Current,
     reconciler::{Reconcile, Step},
@@ -27,7 +27,7 @@ pub(crate) struct Reloads {
     board: BoardFacts,
     map: watch::Receiver<Arc<NetworkMap>>,
     /// The content last delivered to each task.
-    given: BTreeMap<TaskId, Documents>,
+    given: BTreeMap<TaskId, SecretsAndConfigs>,
     /// Deliveries in progress. A failed one returns its task's ID.
     giving: JoinSet<Option<TaskId>>,
 }
@@ -51,12 +51,12 @@ impl Reloads {
         }
     }
 
-    fn give(&mut self, task: &AssignedTask, documents: Documents, signal: u8) {
+    fn give(&mut self, task: &AssignedTask, objects: SecretsAndConfigs, signal: u8) {
         let (id, supervisor) = (task.id, self.supervisor.clone());
         let board = self.board.named_by(&self.map.borrow());
         let files = template::fill(task, &board)
-            .and_then(|spec| documents::files(task, &board, &spec, &documents));
-        self.given.insert(id, documents);
+            .and_then(|spec| secrets_and_configs::files(task, &board, &spec, &objects));
+        self.given.insert(id, objects);
         match files {
             Err(error) => tracing::warn!(%id, %error, "cannot reload the task's secrets and configs"),
             Ok(files) => drop(self.giving.spawn(async move {
@@ -85,10 +85,10 @@ impl Reconcile for Reloads {
         for task in &assignment.tasks {
             if let Some(signal) = task.spec.reload_signal
                 && runs(task.id)
-                && let Some(documents) = documents::needed(task, &assignment.documents)
-                && self.given.get(&task.id) != Some(&documents)
+                && let Some(objects) = secrets_and_configs::needed(task, &assignment.secrets_and_configs)
+                && self.given.get(&task.id) != Some(&objects)
             {
-                self.give(task, documents, signal);
+                self.give(task, objects, signal);
             }
         }
         Step { has_begun: !self.giving.is_empty(), wake_at: None }

@@ -9,7 +9,7 @@ use tokio::{sync::watch, time::Instant};
 
 use crate::{
     cold_start::Starter,
-    documents,
+    secrets_and_configs,
     error::AgentError,
     jobs::{Done, Jobs, Outcome},
     orders::{Current, Orders},
@@ -123,9 +123,9 @@ impl Tasks {
                 let Some(task) = known.tasks.iter().find(|task| task.id == id) else { return };
                 // Secrets and configs are missing just after a daemon start, or while the leader
                 // cannot read them.
-                if let Some(documents) = documents::needed(task, &known.documents) {
+                if let Some(objects) = secrets_and_configs::needed(task, &known.secrets_and_configs) {
                     self.work.set(id, Step::Preparing { since: now });
-                    self.jobs.prepare(task.clone(), documents);
+                    self.jobs.prepare(task.clone(), objects);
                 }
             }
             NodeAction::Start(id) => {

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use bramble_cluster::{
-    ContainerSpec as ClusterContainer, DocumentKind, Healthcheck as ClusterHealthcheck, ImageName,
+    ContainerSpec as ClusterContainer, SecretOrConfigKind, Healthcheck as ClusterHealthcheck, ImageName,
     ImageReference, ParseImageNameError, Ulimit as ClusterUlimit,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    document_reference::{ConfigReference, SecretReference},
+    secret_or_config_reference::{ConfigReference, SecretReference},
     json::{InvalidField, amount, integer, is_default, nanoseconds, nullable, optional_duration},
     mount::Mount,
     privileges::Privileges,
@@ -164,7 +164,7 @@ pub struct Ulimit {
 impl ContainerSpec {
     /// Converts from the cluster's type.
     pub fn from_cluster(spec: &ClusterContainer) -> Self {
-        let documents = |kind| spec.documents.iter().filter(move |file| file.kind == kind);
+        let objects = |kind| spec.secrets_and_configs.iter().filter(move |file| file.kind == kind);
         Self {
             image: write_image(&spec.image),
             labels: spec.labels.clone(),
@@ -198,8 +198,8 @@ impl ContainerSpec {
             shm_size: integer(spec.shared_memory_bytes),
             storage_size: spec.storage_bytes,
             privileges: Privileges::from_cluster(&spec.privileges),
-            secrets: documents(DocumentKind::Secret).map(SecretReference::from_cluster).collect(),
-            configs: documents(DocumentKind::Config).map(ConfigReference::from_cluster).collect(),
+            secrets: objects(SecretOrConfigKind::Secret).map(SecretReference::from_cluster).collect(),
+            configs: objects(SecretOrConfigKind::Config).map(ConfigReference::from_cluster).collect(),
         }
     }
 
@@ -215,9 +215,9 @@ impl ContainerSpec {
         let oom_score = i32::try_from(self.oom_score_adj).ok();
         let secrets = self.secrets.into_iter().map(|it| it.into_cluster(&at("Secrets")));
         let configs = self.configs.into_iter().map(|it| it.into_cluster(&at("Configs")));
-        let mut documents = secrets.chain(configs).collect::<Result<Vec<_>, _>>()?;
+        let mut secrets_and_configs = secrets.chain(configs).collect::<Result<Vec<_>, _>>()?;
         // Clients send them in any order, which must not count as a change.
-        documents.sort_by(|one, other| (one.kind, &one.target).cmp(&(other.kind, &other.target)));
+        secrets_and_configs.sort_by(|one, other| (one.kind, &one.target).cmp(&(other.kind, &other.target)));
         Ok(ClusterContainer {
             image,
             labels: self.labels,
@@ -255,7 +255,7 @@ impl ContainerSpec {
             ulimits: self.ulimits.into_iter().map(Ulimit::into_cluster).collect(),
             shared_memory_bytes: amount(&at("ShmSize"), self.shm_size)?,
             storage_bytes: self.storage_size,
-            documents,
+            secrets_and_configs,
             privileges: self.privileges.into_cluster(&at("Privileges"))?,
             oom_score_adjustment: oom_score
                 .filter(|score| (-1_000..=1_000).contains(score))

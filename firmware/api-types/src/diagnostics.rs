@@ -278,7 +278,7 @@ impl ClusterSummary {
         let settings = [
             ("address_pools", pools.join(", ")),
             ("autolock", cluster.unlock_key.is_some().to_string()),
-            ("floating_ip", spec.shared_address.map(|it| it.to_string()).unwrap_or_default()),
+            ("floating_ip", spec.floating_ip.map(|it| it.to_string()).unwrap_or_default()),
             ("hold_updates", spec.holds_updates.to_string()),
             ("subnet_prefix", spec.subnet_prefix.to_string()),
             ("task_history_limit", spec.task_history_limit.to_string()),

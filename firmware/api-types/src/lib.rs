@@ -6,7 +6,7 @@
 
 #![forbid(unsafe_code)]
 
-pub mod access;
+pub mod credential;
 pub mod acme;
 pub mod apps;
 pub mod attachment;
@@ -15,8 +15,8 @@ pub mod cluster_backup;
 pub mod container;
 pub mod diagnostics;
 pub mod disk;
-pub mod document;
-pub mod document_reference;
+pub mod secret_or_config;
+pub mod secret_or_config_reference;
 pub mod endpoint;
 mod error_detail;
 pub mod exec;

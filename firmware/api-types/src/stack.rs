@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
-use bramble_cluster::{DocumentKind, StackOwner};
+use bramble_cluster::{SecretOrConfigKind, StackOwner};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ErrorDetail, document::DocumentSpec, initial_data::DataVolume, mount::Mount,
+    ErrorDetail, secret_or_config::SecretOrConfigSpec, initial_data::DataVolume, mount::Mount,
     network::NewNetwork, service::ServiceSpec, volume::NewVolume,
 };
 
@@ -54,9 +54,9 @@ pub struct StackSpec {
     /// The networks, without external ones.
     pub networks: Vec<NewNetwork>,
     /// The secrets, with their data.
-    pub secrets: Vec<DocumentSpec>,
+    pub secrets: Vec<SecretOrConfigSpec>,
     /// The configs, with their data.
-    pub configs: Vec<DocumentSpec>,
+    pub configs: Vec<SecretOrConfigSpec>,
     /// The services.
     pub services: Vec<ServiceSpec>,
     /// The files and variables that they came from.
@@ -323,11 +323,11 @@ impl fmt::Display for ObjectKind {
     }
 }
 
-impl From<DocumentKind> for ObjectKind {
-    fn from(kind: DocumentKind) -> Self {
+impl From<SecretOrConfigKind> for ObjectKind {
+    fn from(kind: SecretOrConfigKind) -> Self {
         match kind {
-            DocumentKind::Secret => Self::Secret,
-            DocumentKind::Config => Self::Config,
+            SecretOrConfigKind::Secret => Self::Secret,
+            SecretOrConfigKind::Config => Self::Config,
         }
     }
 }

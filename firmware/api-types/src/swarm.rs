@@ -98,8 +98,8 @@ pub struct SwarmSpec {
     pub subnet_size: Option<u8>,
     /// The floating IP, an extension of Swarm's API. `None` keeps it, and an empty string removes
     /// it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub shared_address: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", rename = "SharedAddress")]
+    pub floating_ip: Option<String>,
     /// Whether updates are on hold. An extension of Swarm's API.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold_updates: Option<bool>,
@@ -164,7 +164,7 @@ impl SwarmSpec {
             orchestration: Orchestration { task_history_retention_limit: limit },
             default_addr_pool: None,
             subnet_size: None,
-            shared_address: spec.shared_address.map(|address| address.to_string()),
+            floating_ip: spec.floating_ip.map(|address| address.to_string()),
             hold_updates: spec.holds_updates.then_some(true),
             settings: settings::shown(spec),
         }
@@ -198,8 +198,8 @@ impl SwarmSpec {
                 .collect::<Result<_, _>>()
                 .map_err(|error| InvalidField::new("DefaultAddrPool", error))
         });
-        let shared_address = match self.shared_address.as_deref() {
-            None => previous.shared_address,
+        let floating_ip = match self.floating_ip.as_deref() {
+            None => previous.floating_ip,
             Some("") => None,
             Some(text) => {
                 let address = text.parse::<IpAddr>();
@@ -210,7 +210,7 @@ impl SwarmSpec {
             task_history_limit,
             address_pools: pools.transpose()?.unwrap_or_else(|| previous.address_pools.clone()),
             subnet_prefix: self.subnet_size.unwrap_or(previous.subnet_prefix),
-            shared_address,
+            floating_ip,
             holds_updates: self.hold_updates.unwrap_or(previous.holds_updates),
             ..previous.clone()
         };

@@ -27,7 +27,7 @@ use axum::{
     http::{HeaderValue, header},
     response::{IntoResponse, Response},
 };
-use bramble_cluster::{AccessId, NodeId};
+use bramble_cluster::{CredentialId, NodeId};
 use bramble_control::ControlError;
 use bramble_peering::BoxedStream;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -91,7 +91,7 @@ pub enum Client {
     /// Another node that forwards requests.
     Board(NodeId),
     /// The holder of these client credentials.
-    Access(AccessId),
+    Credential(CredentialId),
     /// A remote host, by IPv4 address or by IPv6 /64, within which hosts choose addresses freely.
     Address(IpAddr),
 }

@@ -20,7 +20,7 @@ use axum::Router;
 use bramble_api_types::swarm::JoinTokens;
 use bramble_build::Builder;
 use bramble_cluster::{
-    Access, AccessId, Cluster as ClusterObject, ClusterId, ClusterSpec, ClusterState, Command,
+    ClientCredential, CredentialId, Cluster as ClusterObject, ClusterId, ClusterSpec, ClusterState, Command,
     Digest, Entry, Image, JoinSecrets, NewTask, Node, NodeId, NodeState, Outcome, Restarts, Role,
     ServiceId, Slot, TaskCause, TaskId, TaskReport, TaskState, TaskStatus, Timestamp, Version,
     SensorReadings,
@@ -456,9 +456,9 @@ pub fn with(pointer: &str, value: Value) -> Value {
 }
 
 /// Client credentials with a bearer token.
-pub fn access(number: u128, token: &str, is_read_only: bool) -> Access {
-    Access {
-        id: AccessId::from_random(number),
+pub fn credential(number: u128, token: &str, is_read_only: bool) -> ClientCredential {
+    ClientCredential {
+        id: CredentialId::from_random(number),
         version: Version::default(),
         name: format!("access{number}"),
         created_at: Timestamp::default(),

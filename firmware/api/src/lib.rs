@@ -30,7 +30,7 @@ mod websocket;
 
 // The resources. Each also has a line in `router`.
 mod absent;
-mod access;
+mod credential;
 mod acme;
 mod apps;
 mod backups;
@@ -40,7 +40,7 @@ mod cluster_backup;
 mod containers;
 mod diagnostics;
 mod disks;
-mod documents;
+mod secrets_and_configs;
 mod events;
 mod exec;
 mod images;
@@ -54,7 +54,7 @@ mod notifications;
 mod operations;
 mod os;
 mod overview;
-mod owner;
+mod admin;
 mod protection;
 mod registries;
 mod rehearsal;
@@ -81,7 +81,7 @@ mod router;
 mod server;
 mod tls;
 
-pub use access::token::bearer_token;
+pub use credential::token::bearer_token;
 pub use axum::Router;
 pub use connections::{Client, Connections, Hold, Limits, Opened, Upload};
 pub use error::ApiError;

@@ -8,9 +8,9 @@ use axum::{
     http::{HeaderValue, StatusCode},
     middleware,
 };
-use bramble_cluster::{Access, NetworkMap};
+use bramble_cluster::{ClientCredential, NetworkMap};
 use bramble_control::{ControlError, peer::READ_ONLY};
-use bramble_peering::{Clock, access::AccessCertificate};
+use bramble_peering::{Clock, credential::CredentialCertificate};
 use futures_util::{FutureExt, future::BoxFuture};
 use rustls::ServerConfig;
 use tokio::{
@@ -45,7 +45,7 @@ impl std::fmt::Debug for Remote {
 }
 
 impl Remote {
-    /// Takes a configuration from [`bramble_peering::access::server_config`]. The network map lists
+    /// Takes a configuration from [`bramble_peering::credential::server_config`]. The network map lists
     /// the valid credentials.
     pub fn new(
         config: Arc<ServerConfig>,
@@ -76,14 +76,14 @@ impl Remote {
         let stream = self.acceptor.accept(stream).await?;
         // The credentials may have been revoked since the handshake.
         let unknown = || io::Error::other("unknown client credential");
-        let (access, end) =
+        let (credential, end) =
             any_credentials(&stream, &self.maps, &self.clock).ok_or_else(unknown)?;
-        let router = match access.metrics_only {
+        let router = match credential.metrics_only {
             Some(_) => self.metrics_only,
-            None if access.is_read_only => self.read_only,
+            None if credential.is_read_only => self.read_only,
             None => self.router,
         };
-        Ok(Opened { stream: Box::new(stream), client: Client::Access(access.id), router, end })
+        Ok(Opened { stream: Box::new(stream), client: Client::Credential(credential.id), router, end })
     }
 }
 
@@ -93,24 +93,24 @@ pub fn client_credentials(
     stream: &TlsStream<TcpStream>,
     maps: &watch::Receiver<Arc<NetworkMap>>,
     clock: &Clock,
-) -> Option<(Access, BoxFuture<'static, ()>)> {
-    any_credentials(stream, maps, clock).filter(|(access, _)| access.metrics_only.is_none())
+) -> Option<(ClientCredential, BoxFuture<'static, ()>)> {
+    any_credentials(stream, maps, clock).filter(|(credential, _)| credential.metrics_only.is_none())
 }
 
 fn any_credentials(
     stream: &TlsStream<TcpStream>,
     maps: &watch::Receiver<Arc<NetworkMap>>,
     clock: &Clock,
-) -> Option<(Access, BoxFuture<'static, ()>)> {
+) -> Option<(ClientCredential, BoxFuture<'static, ()>)> {
     let shown = stream.get_ref().1.peer_certificates()?.first()?;
-    let certificate = AccessCertificate::read(shown)?;
-    let access = certificate.find(&maps.borrow().accesses, clock.credential_time())?.clone();
-    let name = access.name.clone();
+    let certificate = CredentialCertificate::read(shown)?;
+    let credential = certificate.find(&maps.borrow().credentials, clock.credential_time())?.clone();
+    let name = credential.name.clone();
     let ended = ended(certificate, maps.clone(), clock.clone());
     let end = ended.inspect(move |()| {
         tracing::info!(name, "closed a connection whose client credential expired or was revoked")
     });
-    Some((access, end.boxed()))
+    Some((credential, end.boxed()))
 }
 
 /// Marks a request as read-only.
@@ -133,17 +133,17 @@ pub async fn restrict_to_metrics(request: Request) -> Result<Request, ApiError> 
 
 /// Waits until the credentials are revoked or expire.
 async fn ended(
-    certificate: AccessCertificate,
+    certificate: CredentialCertificate,
     mut maps: watch::Receiver<Arc<NetworkMap>>,
     clock: Clock,
 ) {
     loop {
         let now = clock.credential_time();
-        let access = certificate.find(&maps.borrow_and_update().accesses, now).cloned();
-        let Some(access) = access else { return };
+        let credential = certificate.find(&maps.borrow_and_update().credentials, now).cloned();
+        let Some(credential) = credential else { return };
         tokio::select! {
             changed = maps.changed() => if changed.is_err() { return },
-            () = sleep(access.expires_at.since(now)) => {}
+            () = sleep(credential.expires_at.since(now)) => {}
         }
     }
 }

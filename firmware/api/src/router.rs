@@ -12,16 +12,16 @@ use axum::{
 use bramble_control::Control;
 
 use crate::{
-    absent, access, acme, admission, apps, backups, build, certificate, cluster_backup, containers,
-    diagnostics, disks, documents, events, exec, images, ingress, live, logs, metrics, networks,
-    nodes, notifications, operations, os, overview, owner, prefix::API_VERSION, protection,
+    absent, credential, acme, admission, apps, backups, build, certificate, cluster_backup, containers,
+    diagnostics, disks, secrets_and_configs, events, exec, images, ingress, live, logs, metrics, networks,
+    nodes, notifications, operations, os, overview, admin, prefix::API_VERSION, protection,
     registries, rehearsal, routes::Routes, services, settings, stacks, swarm, system, tasks, trace,
     usage, volumes, why,
 };
 
 /// Every resource that has routes.
 const RESOURCES: &[fn() -> Routes] = &[
-    access::routes,
+    credential::routes,
     acme::routes,
     apps::routes,
     build::routes,
@@ -29,7 +29,7 @@ const RESOURCES: &[fn() -> Routes] = &[
     containers::routes,
     diagnostics::routes,
     disks::routes,
-    documents::routes,
+    secrets_and_configs::routes,
     events::routes,
     exec::routes,
     images::routes,
@@ -42,7 +42,7 @@ const RESOURCES: &[fn() -> Routes] = &[
     notifications::routes,
     os::routes,
     overview::routes,
-    owner::routes,
+    admin::routes,
     protection::routes,
     registries::routes,
     rehearsal::routes,

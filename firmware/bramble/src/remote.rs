@@ -10,7 +10,7 @@ use bramble_host::{Sources, neighbour::is_of_the_machine};
 use bramble_node::{CurrentAgent, HealthWarnings, credentials};
 use bramble_peering::{
     Peering,
-    access::{optional_server_config, server_config},
+    credential::{optional_server_config, server_config},
 };
 use bramble_registry::RegistryServer;
 use tokio::sync::watch;

@@ -10,7 +10,7 @@ mod certificates;
 mod cluster;
 mod disk;
 mod doctor;
-mod document;
+mod secret_or_config;
 mod ending;
 mod exec;
 #[cfg(target_os = "linux")]
@@ -160,10 +160,10 @@ pub enum Command {
     Operation(operation::Operation),
     /// Manage secrets
     #[command(subcommand)]
-    Secret(document::Document),
+    Secret(secret_or_config::SecretOrConfig),
     /// Manage configs
     #[command(subcommand)]
-    Config(document::Document),
+    Config(secret_or_config::SecretOrConfig),
     /// Manage images
     #[command(subcommand)]
     Image(image::Image),

@@ -1,12 +1,12 @@
 //! Applies log entries, which is the only way to change a [`ClusterState`].
 
-mod accesses;
+mod credentials;
 mod acme;
 mod authority;
 mod clock;
 mod disks;
-mod documents;
-mod guests;
+mod secrets_and_configs;
+mod attached_containers;
 mod images;
 mod ingress;
 mod networks;
@@ -112,16 +112,16 @@ impl ClusterState {
             Command::UpdateCluster { version, spec } => self.update_cluster(*version, spec, stamp),
             Command::RotateJoinSecrets { secrets } => self.rotate_join_secrets(secrets, stamp),
             Command::ActivateAfterUpdate { id } => self.activate_after_update(*id, stamp),
-            Command::AddAccess(access) => self.add_access(access, stamp),
-            Command::RemoveAccess { id } => self.remove_access(*id),
-            Command::SetOwnerPassword { password, is_visitors } => {
-                self.set_owner_password(password, *is_visitors, stamp)
+            Command::AddCredential(credential) => self.add_credential(credential, stamp),
+            Command::RemoveCredential { id } => self.remove_credential(*id),
+            Command::SetAdminPassword { password, is_visitors } => {
+                self.set_admin_password(password, *is_visitors, stamp)
             }
-            Command::SwapOwnerPassword(expected, password) => {
-                if self.owner_password() != expected.as_deref() {
+            Command::SwapAdminPassword(expected, password) => {
+                if self.admin_password() != expected.as_deref() {
                     return Err(Rejection::invalid("admin password", "a password is already set"));
                 }
-                self.set_owner_password(password, false, stamp)
+                self.set_admin_password(password, false, stamp)
             }
             Command::CreateNetwork { id, spec } => {
                 validate::name("name", &spec.name)?;
@@ -133,20 +133,20 @@ impl ClusterState {
             }
             Command::SetEndpoint { id, endpoint } => self.set_endpoint(*id, endpoint),
             Command::NumberNode { id, number } => self.number_node(*id, *number, stamp),
-            Command::CreateDocument { id, spec } => self.create_document(*id, spec, stamp),
-            Command::UpdateDocument { id, version, spec } => {
-                self.update_document(*id, *version, spec, stamp)
+            Command::CreateSecretOrConfig { id, spec } => self.create_secret_or_config(*id, spec, stamp),
+            Command::UpdateSecretOrConfig { id, version, spec } => {
+                self.update_secret_or_config(*id, *version, spec, stamp)
             }
-            Command::RemoveDocument { id } => self.remove_document(*id),
+            Command::RemoveSecretOrConfig { id } => self.remove_secret_or_config(*id),
             Command::LetNodeGo { id } => self.let_node_go(*id, stamp),
             Command::MoveVolumes { names, from, to, planned_at } => {
                 self.move_volumes(names, (*from, *to), *planned_at, stamp)
             }
-            Command::PutGuest(guest) => self.put_guest(guest, stamp),
-            Command::SettleGuest { id, version, addresses, error } => {
-                self.settle_guest(*id, *version, (addresses, error), stamp)
+            Command::PutAttachedContainer(attached) => self.put_attached_container(attached, stamp),
+            Command::SettleAttachedContainer { id, version, addresses, error } => {
+                self.settle_attached_container(*id, *version, (addresses, error), stamp)
             }
-            Command::RemoveGuest { id } => self.remove_guest(*id),
+            Command::RemoveAttachedContainer { id } => self.remove_attached_container(*id),
             Command::ReplaceAuthority { version, authority, digest, successor } => {
                 self.replace_authority(*version, (authority, *digest, successor), stamp)
             }
@@ -221,7 +221,7 @@ impl ClusterState {
         Ok(Applied::Done)
     }
 
-    fn set_owner_password(
+    fn set_admin_password(
         &mut self,
         password: &PasswordHash,
         is_visitors: bool,
@@ -231,13 +231,13 @@ impl ClusterState {
             return Err(no_cluster());
         }
         if is_visitors && !self.is_first_visit(stamp.at) {
-            let reason = match self.owner_password {
+            let reason = match self.admin_password {
                 Some(_) => "a password is already set",
                 None => "it can be set without signing in only during the cluster's first hour",
             };
             return Err(Rejection::invalid("admin password", reason));
         }
-        self.owner_password = Some(password.clone());
+        self.admin_password = Some(password.clone());
         Ok(Applied::Done)
     }
 }

@@ -9,7 +9,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AssignedDocument, Content, Delta, DesiredState, Digest, DocumentRevision, Labels,
+    AssignedSecretOrConfig, Content, Delta, DesiredState, Digest, SecretOrConfigRevision, Labels,
     NetworkDriver, NetworkId, NodeId, ServiceId, Slot, Subnet, TaskId, TaskSpec, TaskStatus,
     Version, VolumeCopy,
 };
@@ -23,7 +23,8 @@ pub struct Assignment {
     /// The tasks, sorted by ID. The node stops and removes any other task.
     pub tasks: Vec<AssignedTask>,
     /// The secrets and configs of the tasks that have yet to start, reload them or are pinned.
-    pub documents: BTreeMap<DocumentRevision, AssignedDocument>,
+    #[serde(rename = "documents")]
+    pub secrets_and_configs: BTreeMap<SecretOrConfigRevision, AssignedSecretOrConfig>,
     /// The slots that the node fills by itself if it boots without a quorum.
     pub pinned: PinnedSlots,
 }
@@ -56,7 +57,8 @@ pub struct AssignmentChange {
     /// Removed tasks.
     pub gone: BTreeSet<TaskId>,
     /// Changes to secrets and configs.
-    pub documents: Delta<DocumentRevision, AssignedDocument>,
+    #[serde(rename = "documents")]
+    pub secrets_and_configs: Delta<SecretOrConfigRevision, AssignedSecretOrConfig>,
     /// Changes to pinned slots.
     pub pinned: Delta<(ServiceId, Slot), PinnedSlot>,
 }
@@ -76,9 +78,9 @@ impl Assignment {
         let mut change = AssignmentChange {
             from: before.map(|before| before.generation),
             to: self.generation,
-            documents: match before {
-                Some(before) => Delta::between(&before.documents, &self.documents),
-                None => Delta::between(&BTreeMap::new(), &self.documents),
+            secrets_and_configs: match before {
+                Some(before) => Delta::between(&before.secrets_and_configs, &self.secrets_and_configs),
+                None => Delta::between(&BTreeMap::new(), &self.secrets_and_configs),
             },
             pinned: Delta::between(before.map_or(&BTreeMap::new(), |it| &it.pinned), &self.pinned),
             ..AssignmentChange::default()
@@ -109,10 +111,10 @@ impl Assignment {
     /// Applies a delta. Returns `None` if it does not match this assignment.
     #[must_use]
     pub fn changed(&self, change: AssignmentChange) -> Option<Self> {
-        let AssignmentChange { from, to, specs, tasks, gone, documents: news, pinned: pins } =
+        let AssignmentChange { from, to, specs, tasks, gone, secrets_and_configs: news, pinned: pins } =
             change;
-        let mut documents = if from.is_some() { self.documents.clone() } else { BTreeMap::new() };
-        news.apply(&mut documents);
+        let mut secrets_and_configs = if from.is_some() { self.secrets_and_configs.clone() } else { BTreeMap::new() };
+        news.apply(&mut secrets_and_configs);
         let mut pinned = if from.is_some() { self.pinned.clone() } else { BTreeMap::new() };
         pins.apply(&mut pinned);
         let mut known: BTreeMap<TaskId, AssignedTask> = match from {
@@ -131,7 +133,7 @@ impl Assignment {
             let spec = Arc::clone(spec?);
             known.insert(task.id, AssignedTask { spec, ..task });
         }
-        Some(Self { generation: to, tasks: known.into_values().collect(), documents, pinned })
+        Some(Self { generation: to, tasks: known.into_values().collect(), secrets_and_configs, pinned })
     }
 }
 
@@ -172,7 +174,8 @@ pub struct AssignedTask {
     /// Its networks, primary first; empty for `host` and `none` networking.
     pub attachments: Vec<Attachment>,
     /// Its macvlan and ipvlan attachments.
-    pub home_places: Vec<HomePlace>,
+    #[serde(rename = "home_places")]
+    pub lan_interfaces: Vec<LanInterface>,
     /// The registry credentials; empty unless this node has to pull the image.
     pub registry_login: Content,
     /// The volumes that the node must find before it starts the task.
@@ -213,7 +216,8 @@ pub struct Attachment {
 
 /// A container's interface on a macvlan or ipvlan network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HomePlace {
+#[serde(rename = "HomePlace")]
+pub struct LanInterface {
     /// The network.
     pub network: NetworkId,
     /// The network driver.

@@ -2,7 +2,7 @@
 
 use imbl::ordmap::DiffItem;
 
-use crate::{ClusterState, Document, Node, Objects, Service, Task};
+use crate::{ClusterState, SecretOrConfig, Node, Objects, Service, Task};
 
 /// A change to one object.
 #[derive(Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub struct Changes<'state> {
     /// Task changes.
     pub tasks: Vec<Change<'state, Task>>,
     /// Secret and config changes.
-    pub documents: Vec<Change<'state, Document>>,
+    pub secrets_and_configs: Vec<Change<'state, SecretOrConfig>>,
 }
 
 impl<'state> Changes<'state> {
@@ -75,7 +75,7 @@ impl<'state> Changes<'state> {
             nodes: compare(before.nodes(), after.nodes()),
             services: compare(before.services(), after.services()),
             tasks: compare(before.tasks(), after.tasks()),
-            documents: compare(before.documents(), after.documents()),
+            secrets_and_configs: compare(before.secrets_and_configs(), after.secrets_and_configs()),
         }
     }
 }

@@ -43,7 +43,8 @@ pub struct ClusterSpec {
     /// The prefix length of allocated subnets; 0 means 24.
     pub subnet_prefix: u8,
     /// The floating IP on the LAN, held by one live node at a time; none by default.
-    pub shared_address: Option<IpAddr>,
+    #[serde(rename = "shared_address")]
+    pub floating_ip: Option<IpAddr>,
     /// Whether `docker swarm init` created the cluster. It then counts as in use even while empty.
     pub is_by_hand: bool,
     /// The lifetime of node certificates; `None` means 30 days.
@@ -69,7 +70,7 @@ impl Default for ClusterSpec {
             task_history_limit: limits::TASK_HISTORY_DEFAULT,
             address_pools: Vec::new(),
             subnet_prefix: 0,
-            shared_address: None,
+            floating_ip: None,
             is_by_hand: false,
             certificate_lifetime: None,
             docker_settings: Labels::new(),

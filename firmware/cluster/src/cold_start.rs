@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AssignedDocument, AssignedTask, DocumentRevision, NetworkMap, ServiceId};
+use crate::{AssignedSecretOrConfig, AssignedTask, SecretOrConfigRevision, NetworkMap, ServiceId};
 
 /// The contents of a node's cold start file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,5 +23,6 @@ pub struct SavedTask {
     /// For a sidecar: the service whose network namespace it joins.
     pub owner: Option<ServiceId>,
     /// Its secrets and configs.
-    pub documents: BTreeMap<DocumentRevision, AssignedDocument>,
+    #[serde(rename = "documents")]
+    pub secrets_and_configs: BTreeMap<SecretOrConfigRevision, AssignedSecretOrConfig>,
 }

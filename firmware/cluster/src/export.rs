@@ -33,10 +33,10 @@ impl ClusterState {
         let Self {
             cluster,
             services,
-            accesses,
-            owner_password,
+            credentials,
+            admin_password,
             networks,
-            documents,
+            secrets_and_configs,
             volumes,
             stacks,
             ingress_settings,
@@ -54,7 +54,7 @@ impl ClusterState {
             tasks: _,
             // These concern the old nodes.
             removed_nodes: _,
-            guests: _,
+            attached_containers: _,
             os_rollout: _,
             operations: _,
             clock_steps: _,
@@ -70,10 +70,10 @@ impl ClusterState {
             settings: cluster
                 .as_ref()
                 .map(|cluster| ClusterSpec { key: None, ..cluster.spec.clone() }),
-            password: owner_password.clone(),
-            accesses: copies(accesses.all()),
+            password: admin_password.clone(),
+            credentials: copies(credentials.all()),
             networks: copies(networks.all()),
-            documents: copies(documents.all()),
+            secrets_and_configs: copies(secrets_and_configs.all()),
             services: services
                 .map(|service| Service {
                     prefetches: BTreeMap::new(),
@@ -155,7 +155,7 @@ impl ClusterBackup {
     pub fn into_view(self) -> ClusterState {
         let (mut state, content) = (ClusterState::default(), self.content);
         content.networks.into_iter().for_each(|network| state.networks.put(network));
-        content.documents.into_iter().for_each(|document| state.documents.put(document));
+        content.secrets_and_configs.into_iter().for_each(|object| state.secrets_and_configs.put(object));
         content.services.into_iter().for_each(|service| state.services.put(service));
         content.volumes.into_iter().for_each(|volume| state.volumes.put(volume));
         let stacks = content.stacks.into_iter();

@@ -102,7 +102,7 @@ impl Feature {
                 Command::StepClock { from: at, to: at, running_since: at }
             }
             Self::RegistryLogins => Command::RemoveRegistryLogin(String::new()),
-            Self::FirstPassword => Command::SwapOwnerPassword(None, Box::default()),
+            Self::FirstPassword => Command::SwapAdminPassword(None, Box::default()),
             Self::Notifications => NotificationCommand::RemoveChannel(String::new()).into(),
             Self::StatusReasons => Command::ExplainTask {
                 id: crate::TaskId::from_random(0),

@@ -83,7 +83,7 @@ id!(
 
 id!(
     /// Identifies client credentials.
-    AccessId
+    CredentialId
 );
 
 id!(
@@ -93,7 +93,7 @@ id!(
 
 id!(
     /// Identifies a secret or config.
-    DocumentId
+    SecretOrConfigId
 );
 id!(
     /// Identifies a volume across nodes, moves and redeployments.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::label::{PUBLIC_LABEL, ROUTE_LABEL, TLS_LABEL};
 use crate::{
-    ClusterState, Content, DesiredState, DocumentId, Labels, Lan, NodeId, Service, ServiceId,
+    ClusterState, Content, DesiredState, SecretOrConfigId, Labels, Lan, NodeId, Service, ServiceId,
     Subnet,
 };
 
@@ -22,8 +22,8 @@ use crate::{
 pub const PROXY_SERVICE: ServiceId =
     ServiceId::from_random(u128::from_be_bytes(*b"ingress: service"));
 /// The secret with the proxy's configuration.
-pub const PROXY_SECRET: DocumentId =
-    DocumentId::from_random(u128::from_be_bytes(*b"secret: ingress."));
+pub const PROXY_SECRET: SecretOrConfigId =
+    SecretOrConfigId::from_random(u128::from_be_bytes(*b"secret: ingress."));
 /// The proxy's HTTP and HTTPS ports inside its container.
 pub const PROXY_TARGET_PORTS: [u16; 2] = [80, 443];
 /// The Caddy release that `tests/run` installs.
@@ -184,7 +184,7 @@ impl ClusterState {
     pub fn may_alter_proxy(&self, other: &Self) -> bool {
         self.services() != other.services()
             || self.nodes != other.nodes
-            || self.documents() != other.documents()
+            || self.secrets_and_configs() != other.secrets_and_configs()
             || self.ingress_settings != other.ingress_settings
             || self.acme != other.acme
     }

@@ -46,7 +46,7 @@ pub mod operation;
 pub mod snapshot;
 pub mod validate;
 
-mod access;
+mod credential;
 mod apply;
 mod assignment;
 mod backup;
@@ -61,10 +61,10 @@ mod delta;
 mod devices;
 mod digest;
 mod disk;
-mod document;
+mod secret_or_config;
 mod export;
 mod feature;
-mod guest;
+mod attached_container;
 mod ids;
 mod image;
 mod image_name;
@@ -79,7 +79,7 @@ mod node;
 mod offsite;
 mod os_rollout;
 mod own_registry;
-mod owner;
+mod admin;
 mod prefetch;
 mod privileges;
 mod protection;
@@ -110,10 +110,10 @@ mod volume;
 mod volume_queries;
 mod witness;
 
-pub use access::{Access, Accesses, MetricsDigests};
+pub use credential::{ClientCredential, ClientCredentials, MetricsDigests};
 pub use assignment::{
     AssignedTask, Assignment, AssignmentChange, Attachment, ChangedTask, Gate, Generation,
-    HomePlace, Peer, PinnedSlot, PinnedSlots, TaskReport,
+    LanInterface, Peer, PinnedSlot, PinnedSlots, TaskReport,
 };
 pub use backup::{
     BACKUP_COMMAND_LABEL, BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL, BACKUP_KEEP_LABEL,
@@ -135,13 +135,13 @@ pub use devices::{
 };
 pub use digest::{Digest, ParseDigestError};
 pub use disk::{DISKS_LABEL, DiskCommand, DiskSpec, DiskSpecs};
-pub use document::{
-    AssignedDocument, Content, Document, DocumentFile, DocumentKind, DocumentRevision, DocumentSpec,
+pub use secret_or_config::{
+    AssignedSecretOrConfig, Content, SecretOrConfig, SecretOrConfigFile, SecretOrConfigKind, SecretOrConfigRevision, SecretOrConfigSpec,
 };
 pub use feature::{Feature, Unsupported};
-pub use guest::{Guest, GuestPlace};
+pub use attached_container::{AttachedContainer, OverlayAttachment};
 pub use ids::{
-    AccessId, ClusterId, ContainerId, CopyId, DocumentId, NetworkId, NodeId, OperationId,
+    CredentialId, ClusterId, ContainerId, CopyId, SecretOrConfigId, NetworkId, NodeId, OperationId,
     ParseIdError, ServiceId, TaskId, VolumeId,
 };
 pub use image::{Image, ImageReference};
@@ -154,7 +154,7 @@ pub use network::{
     Address, ENCRYPTED_OPTION, INGRESS, Network, NetworkDriver, NetworkSpec, SubnetSpec,
 };
 pub use network_map::{
-    MappedAuthority, MappedBoard, MappedEndpoint, MappedGuest, MappedNetwork, MappedTask,
+    MappedAuthority, MappedBoard, MappedEndpoint, MappedAttachedContainer, MappedNetwork, MappedTask,
     NetworkMap, NetworkMapChange,
 };
 pub use node::{
@@ -167,7 +167,7 @@ pub use os_rollout::{
     AvailabilityChange, OsRollout, OsRolloutCommand, OsRolloutState, OsStep, UpdatingNode,
 };
 pub use own_registry::{REGISTRY_PORT, REGISTRY_PORT_ALWAYS};
-pub use owner::{DASHBOARD_PORT, FIRST_VISIT, PasswordHash};
+pub use admin::{DASHBOARD_PORT, FIRST_VISIT, PasswordHash};
 pub use prefetch::{
     Prefetch, PrefetchCommand, PrefetchOrder, PrefetchPurpose, PrefetchReport, PrefetchState,
 };

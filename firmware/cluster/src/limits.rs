@@ -24,16 +24,16 @@ pub const TRUSTED_SUBNETS: usize = 32;
 /// The shortest prefix of such a subnet.
 pub const TRUSTED_PREFIX: u8 = 7;
 /// Secrets and configs in a cluster, together.
-pub const DOCUMENTS: usize = 1_000;
+pub const SECRETS_AND_CONFIGS: usize = 1_000;
 /// Bytes in the name of a secret or a config (Docker's limit).
-pub const DOCUMENT_NAME_BYTES: usize = 64;
+pub const SECRET_OR_CONFIG_NAME_BYTES: usize = 64;
 /// Bytes in a secret (Docker's limit).
 pub const SECRET_BYTES: usize = 500 * 1_024;
 /// Bytes in a config (Docker's limit).
 pub const CONFIG_BYTES: usize = 1_000 * 1_024;
 /// Bytes in all secrets and configs: every manager keeps them in memory and in each snapshot, and a
 /// node may be sent all of them at once.
-pub const DOCUMENTS_BYTES: usize = 10 * 1_024 * 1_024;
+pub const SECRETS_AND_CONFIGS_BYTES: usize = 10 * 1_024 * 1_024;
 /// Revisions that a stack keeps.
 pub const STACK_REVISIONS: usize = 10;
 /// Bytes in one revision of a stack.
@@ -53,13 +53,13 @@ pub const QUEUED_NOTIFICATIONS: usize = 50;
 /// Announced problems. Further ones wait until one is resolved.
 pub const ANNOUNCED_PROBLEMS: usize = 128;
 /// Client credentials in a cluster. Every node stores all of them.
-pub const ACCESSES: usize = 256;
+pub const CLIENT_CREDENTIALS: usize = 256;
 /// Standalone containers on overlay networks.
-pub const GUESTS: usize = 5_000;
+pub const ATTACHED_CONTAINERS: usize = 5_000;
 /// Overlay networks of one standalone container.
-pub const GUEST_PLACES: usize = 64;
+pub const OVERLAY_ATTACHMENTS: usize = 64;
 /// DNS names of a standalone container on one network.
-pub const GUEST_NAMES: usize = 64;
+pub const ATTACHED_CONTAINER_NAMES: usize = 64;
 /// Previous CAs that nodes may still rely on.
 pub const FORMER_AUTHORITIES: usize = 4;
 /// Bytes in a CA's certificate or private key.

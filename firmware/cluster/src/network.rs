@@ -105,7 +105,7 @@ impl PartialOrd for Address {
 
 impl NetworkDriver {
     /// Whether containers get LAN addresses, which the mesh and published ports do not use.
-    pub fn is_home(self) -> bool {
+    pub fn is_lan(self) -> bool {
         self != Self::Mesh
     }
 }

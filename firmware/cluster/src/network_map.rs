@@ -13,7 +13,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Access, AccessId, Accesses, Address, Attachment, BoardKey, ContainerId, Delta, Digest,
+    ClientCredential, CredentialId, ClientCredentials, Address, Attachment, BoardKey, ContainerId, Delta, Digest,
     Generation, NetworkDriver, NetworkId, NodeId, PortConfig, ServiceId, Slot, Subnet, TaskId,
     TunnelKey, Volume, VolumeId, VolumeSurvey,
 };
@@ -30,15 +30,18 @@ pub struct NetworkMap {
     /// The running tasks.
     pub tasks: BTreeMap<TaskId, MappedTask>,
     /// The client credentials.
-    pub accesses: Accesses,
+    #[serde(rename = "accesses")]
+    pub credentials: ClientCredentials,
     /// The networks.
     pub networks: BTreeMap<NetworkId, MappedNetwork>,
     /// The service endpoints.
     pub endpoints: BTreeMap<ServiceId, MappedEndpoint>,
     /// The floating IP on the LAN, held by one live node at a time; none by default.
-    pub shared_address: Option<IpAddr>,
+    #[serde(rename = "shared_address")]
+    pub floating_ip: Option<IpAddr>,
     /// The standalone containers on overlay networks.
-    pub guests: BTreeMap<ContainerId, MappedGuest>,
+    #[serde(rename = "guests")]
+    pub attached_containers: BTreeMap<ContainerId, MappedAttachedContainer>,
     /// The CA; `None` if it was never rotated.
     pub authority: Option<MappedAuthority>,
     /// The images that each service runs, and that it ran before its last update.
@@ -146,7 +149,8 @@ pub struct MappedAuthority {
 
 /// A standalone container on overlay networks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MappedGuest {
+#[serde(rename = "MappedGuest")]
+pub struct MappedAttachedContainer {
     /// Its node.
     pub node: NodeId,
     /// Its network attachments.
@@ -173,15 +177,18 @@ pub struct NetworkMapChange {
     /// Task changes.
     pub tasks: Delta<TaskId, MappedTask>,
     /// Client credential changes.
-    pub accesses: Delta<AccessId, Access>,
+    #[serde(rename = "accesses")]
+    pub credentials: Delta<CredentialId, ClientCredential>,
     /// Network changes.
     pub networks: Delta<NetworkId, MappedNetwork>,
     /// Endpoint changes.
     pub endpoints: Delta<ServiceId, MappedEndpoint>,
     /// The new floating IP or its removal; `None` if unchanged.
-    pub shared_address: Option<Option<IpAddr>>,
+    #[serde(rename = "shared_address")]
+    pub floating_ip: Option<Option<IpAddr>>,
     /// Standalone container changes.
-    pub guests: Delta<ContainerId, MappedGuest>,
+    #[serde(rename = "guests")]
+    pub attached_containers: Delta<ContainerId, MappedAttachedContainer>,
     /// The new CA; `None` if unchanged.
     pub authority: Option<MappedAuthority>,
     /// Changes to the services' images.
@@ -220,12 +227,12 @@ impl NetworkMap {
             boards: Delta::between(&before.boards, &self.boards),
             services: Delta::between(&before.services, &self.services),
             tasks: Delta::between(&before.tasks, &self.tasks),
-            accesses: Delta::between(&before.accesses, &self.accesses),
+            credentials: Delta::between(&before.credentials, &self.credentials),
             networks: Delta::between(&before.networks, &self.networks),
             endpoints: Delta::between(&before.endpoints, &self.endpoints),
-            shared_address: (before.shared_address != self.shared_address)
-                .then_some(self.shared_address),
-            guests: Delta::between(&before.guests, &self.guests),
+            floating_ip: (before.floating_ip != self.floating_ip)
+                .then_some(self.floating_ip),
+            attached_containers: Delta::between(&before.attached_containers, &self.attached_containers),
             authority: self.authority.filter(|_| before.authority != self.authority),
             images: Delta::between(&before.images, &self.images),
             members: Delta::between(&before.members, &self.members),
@@ -250,11 +257,11 @@ impl NetworkMap {
         change.boards.apply(&mut map.boards);
         change.services.apply(&mut map.services);
         change.tasks.apply(&mut map.tasks);
-        change.accesses.apply(&mut map.accesses);
+        change.credentials.apply(&mut map.credentials);
         change.networks.apply(&mut map.networks);
         change.endpoints.apply(&mut map.endpoints);
-        map.shared_address = change.shared_address.unwrap_or(map.shared_address);
-        change.guests.apply(&mut map.guests);
+        map.floating_ip = change.floating_ip.unwrap_or(map.floating_ip);
+        change.attached_containers.apply(&mut map.attached_containers);
         map.authority = change.authority.or(map.authority);
         change.images.apply(&mut map.images);
         change.members.apply(&mut map.members);
@@ -269,14 +276,14 @@ impl NetworkMap {
 
     /// The map without macvlan and ipvlan networks, from which the mesh is configured.
     pub fn of_mesh(&self) -> Cow<'_, Self> {
-        let is_home = |id: &NetworkId| self.networks.get(id).is_some_and(|it| it.driver.is_home());
-        if !self.networks.keys().any(is_home) {
+        let is_lan = |id: &NetworkId| self.networks.get(id).is_some_and(|it| it.driver.is_lan());
+        if !self.networks.keys().any(is_lan) {
             return Cow::Borrowed(self);
         }
         let mut map = self.clone();
-        map.networks.retain(|id, _| !is_home(id));
+        map.networks.retain(|id, _| !is_lan(id));
         for task in map.tasks.values_mut() {
-            task.addresses.retain(|address| !is_home(&address.network));
+            task.addresses.retain(|address| !is_lan(&address.network));
         }
         Cow::Owned(map)
     }
@@ -287,11 +294,11 @@ impl NetworkMap {
             .tasks
             .values()
             .flat_map(|task| task.addresses.iter().map(|address| (task.node, *address)));
-        let guests = self.guests.values().flat_map(|guest| {
+        let attached_containers = self.attached_containers.values().flat_map(|attached| {
             let address = |place: &Attachment| Address { network: place.network, ip: place.ip };
-            guest.places.iter().map(move |place| (guest.node, address(place)))
+            attached.places.iter().map(move |place| (attached.node, address(place)))
         });
-        tasks.chain(guests)
+        tasks.chain(attached_containers)
     }
 }
 
@@ -311,7 +318,7 @@ mod tests {
     fn deltas_set_and_clear_the_floating_ip() {
         let map = |version, shared: Option<[u8; 4]>| NetworkMap {
             generation: Generation { term: 1, version: crate::Version(version) },
-            shared_address: shared.map(IpAddr::from),
+            floating_ip: shared.map(IpAddr::from),
             ..NetworkMap::default()
         };
         let maps = [
@@ -323,7 +330,7 @@ mod tests {
         ];
         for pair in maps.windows(2) {
             let change = pair[1].change_from(Some(&pair[0]));
-            let is_same = pair[0].shared_address == pair[1].shared_address;
+            let is_same = pair[0].floating_ip == pair[1].floating_ip;
             assert_eq!(change.is_empty(), is_same, "{pair:?}");
             let told: NetworkMapChange = format::decode(&format::encode(&change)).unwrap();
             assert_eq!(pair[0].changed(&told).as_ref(), Some(&pair[1]));

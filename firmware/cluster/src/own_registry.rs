@@ -29,7 +29,7 @@ impl ImageName {
 impl ClusterState {
     /// The canonical name in the built-in registry, if the name's registry is a node.
     pub fn own_image_name(&self, name: &ImageName) -> Option<ImageName> {
-        let shared = self.cluster().and_then(|cluster| cluster.spec.shared_address);
+        let shared = self.cluster().and_then(|cluster| cluster.spec.floating_ip);
         let endpoints = self.services().values().map(|service| &service.endpoint);
         let is_taken = endpoints.flat_map(|it| &it.ports).any(|it| it.published == REGISTRY_PORT);
         own_name(name, is_taken, |host| {
@@ -50,7 +50,7 @@ impl NetworkMap {
         let mut ports = self.endpoints.values().flat_map(|endpoint| &endpoint.ports);
         let is_taken = ports.any(|port| port.published == REGISTRY_PORT);
         own_name(name, is_taken, |host| {
-            self.shared_address.is_some_and(|shared| is_address(host, shared))
+            self.floating_ip.is_some_and(|shared| is_address(host, shared))
                 || self.boards.values().any(|board| {
                     board.names().any(|name| is_hostname(host, name))
                         || board.addresses.iter().any(|it| is_address(host, it.ip()))
@@ -109,7 +109,7 @@ mod tests {
         };
         NetworkMap {
             boards: BTreeMap::from([(NodeId::from_random(1), board)]),
-            shared_address: Some(IpAddr::from([192, 168, 1, 50])),
+            floating_ip: Some(IpAddr::from([192, 168, 1, 50])),
             ..NetworkMap::default()
         }
     }

@@ -34,11 +34,13 @@ pub enum Kind {
     /// An image.
     Image,
     /// Client credentials.
-    Access,
+    #[serde(rename = "Access")]
+    Credential,
     /// A network.
     Network,
     /// A secret or a config.
-    Document,
+    #[serde(rename = "Document")]
+    SecretOrConfig,
     /// A secret.
     Secret,
     /// A config.
@@ -70,9 +72,9 @@ impl fmt::Display for Kind {
             Self::Service => "service",
             Self::Task => "task",
             Self::Image => "image",
-            Self::Access => "client credential",
+            Self::Credential => "client credential",
             Self::Network => "network",
-            Self::Document => "document",
+            Self::SecretOrConfig => "document",
             Self::Secret => "secret",
             Self::Config => "config",
             Self::Container => "container",

@@ -11,7 +11,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Access, ClusterId, ClusterSpec, Document, Image, Labels, Network, NodeId, PasswordHash,
+    ClientCredential, ClusterId, ClusterSpec, SecretOrConfig, Image, Labels, Network, NodeId, PasswordHash,
     Service, Stack, Timestamp, Version, Volume, acme::Acme, ingress::IngressSettings,
     snapshot::written_task::WrittenTask, state::registry_login::RegistryLogin,
 };
@@ -41,11 +41,13 @@ pub struct ClusterContent {
     /// The admin password.
     pub password: Option<PasswordHash>,
     /// The client credentials.
-    pub accesses: Vec<Access>,
+    #[serde(rename = "accesses")]
+    pub credentials: Vec<ClientCredential>,
     /// The networks.
     pub networks: Vec<Network>,
     /// The secrets and configs.
-    pub documents: Vec<Document>,
+    #[serde(rename = "documents")]
+    pub secrets_and_configs: Vec<SecretOrConfig>,
     /// The services.
     pub services: Vec<Service>,
     /// The stacks. A name that repeats adds later revisions.
@@ -114,9 +116,9 @@ impl ClusterContent {
         let Self {
             settings,
             password,
-            accesses,
+            credentials,
             networks,
-            documents,
+            secrets_and_configs,
             services,
             stacks,
             volumes,
@@ -133,7 +135,7 @@ impl ClusterContent {
         let mut parts = vec![Self {
             settings,
             password,
-            accesses,
+            credentials,
             ingress_settings,
             protection,
             disks,
@@ -145,7 +147,7 @@ impl ClusterContent {
         );
         parts.extend(channels.into_iter().map(|it| Self { channels: [it].into(), ..empty() }));
         parts.extend(networks.into_iter().map(|it| Self { networks: vec![it], ..empty() }));
-        parts.extend(documents.into_iter().map(|it| Self { documents: vec![it], ..empty() }));
+        parts.extend(secrets_and_configs.into_iter().map(|it| Self { secrets_and_configs: vec![it], ..empty() }));
         parts.extend(services.into_iter().map(|it| Self { services: vec![it], ..empty() }));
         for mut stack in stacks {
             for revision in std::mem::take(&mut stack.revisions) {

@@ -3,10 +3,10 @@
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 use crate::{
-    Access, AccessId, Address, Applied, Availability, CertificateAuthority, Cluster, ClusterId,
+    ClientCredential, CredentialId, Address, Applied, Availability, CertificateAuthority, Cluster, ClusterId,
     ClusterSpec, ClusterState, Command, Constraint, ConstraintOperator, ContainerId, ContainerSpec,
-    Content, DesiredState, Digest, DocumentId, DocumentKind, DocumentSpec, Endpoint, EndpointMode,
-    EndpointSpec, Entry, FailureAction, Guest, GuestPlace, Healthcheck, Image, ImageReference,
+    Content, DesiredState, Digest, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, Endpoint, EndpointMode,
+    EndpointSpec, Entry, FailureAction, AttachedContainer, OverlayAttachment, Healthcheck, Image, ImageReference,
     JoinSecrets, Labels, LogDriver, Mount, MountKind, NetworkAttachment, NetworkDriver, NetworkId,
     NetworkSpec, NewTask, NodeAdmission, NodeDescription, NodeId, NodeSpec, NodeState, OnPartition,
     Outcome, PasswordHash, Placement, Platform, PortConfig, PortProtocol, Propagation, PublishMode,
@@ -34,14 +34,14 @@ pub(crate) fn network_id(number: u128) -> NetworkId {
     NetworkId::from_random(number)
 }
 
-pub(crate) fn document_id(number: u128) -> DocumentId {
-    DocumentId::from_random(number)
+pub(crate) fn secret_or_config_id(number: u128) -> SecretOrConfigId {
+    SecretOrConfigId::from_random(number)
 }
 
 /// A secret or config with every field set.
-fn full_document() -> DocumentSpec {
-    DocumentSpec {
-        kind: DocumentKind::Config,
+fn full_secret_or_config() -> SecretOrConfigSpec {
+    SecretOrConfigSpec {
+        kind: SecretOrConfigKind::Config,
         name: "site.conf".to_owned(),
         labels: labels(&[("a", "b")]),
         content: b"listen 80".to_vec().into(),
@@ -74,10 +74,10 @@ fn full_network() -> NetworkSpec {
 }
 
 /// A standalone container with every field set.
-fn guest() -> Guest {
+fn attached_container() -> AttachedContainer {
     let ip = IpAddr::from([10, 9, 1, 6]);
-    let place = GuestPlace { network: network_id(4), names: texts(&["shop", "db"]), ips: vec![ip] };
-    Guest {
+    let place = OverlayAttachment { network: network_id(4), names: texts(&["shop", "db"]), ips: vec![ip] };
+    AttachedContainer {
         id: ContainerId::from_random(70),
         version: Version(300),
         node: node_id(3),
@@ -93,14 +93,14 @@ fn full_endpoint() -> Endpoint {
     Endpoint { addresses: vec![address], ports: full_spec().endpoint.ports }
 }
 
-pub(crate) fn access_id(number: u128) -> AccessId {
-    AccessId::from_random(number)
+pub(crate) fn credential_id(number: u128) -> CredentialId {
+    CredentialId::from_random(number)
 }
 
 /// Client credentials with every field set.
-pub(crate) fn access(name: &str, expires_at: u64) -> Access {
-    Access {
-        id: access_id(5),
+pub(crate) fn credential(name: &str, expires_at: u64) -> ClientCredential {
+    ClientCredential {
+        id: credential_id(5),
         version: Version(0),
         name: name.to_owned(),
         created_at: at(0),
@@ -211,7 +211,7 @@ pub(crate) fn founded() -> ClusterState {
     state
 }
 
-fn owner_password() -> PasswordHash {
+fn admin_password() -> PasswordHash {
     PasswordHash { rounds: 600_000, salt: [7; 16], hash: [8; 32], crypt: None }
 }
 
@@ -341,7 +341,7 @@ fn full_container() -> ContainerSpec {
         oom_score_adjustment: -500,
         shared_memory_bytes: 0,
         storage_bytes: 0,
-        documents: Vec::new(),
+        secrets_and_configs: Vec::new(),
         privileges: TaskPrivileges::default(),
     }
 }
@@ -397,8 +397,8 @@ pub(crate) fn full_state() -> ClusterState {
             },
             Command::ReportImages { node: node_id(3), images: vec![image(8, "web", 2_500)] },
             Command::RemoveNode { id: node_id(2), is_forced: true },
-            Command::AddAccess(Box::new(access("laptop", 9_000))),
-            Command::SetOwnerPassword { password: owner_password(), is_visitors: false },
+            Command::AddCredential(Box::new(credential("laptop", 9_000))),
+            Command::SetAdminPassword { password: admin_password(), is_visitors: false },
         ],
     );
     assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
@@ -457,17 +457,17 @@ pub(crate) fn every_command() -> Vec<Command> {
         Command::UpdateCluster { version, spec: cluster_spec(9) },
         Command::RotateJoinSecrets { secrets },
         Command::ActivateAfterUpdate { id: node },
-        Command::AddAccess(Box::new(access("laptop", 9_000))),
-        Command::RemoveAccess { id: access_id(5) },
-        Command::SetOwnerPassword { password: owner_password(), is_visitors: true },
+        Command::AddCredential(Box::new(credential("laptop", 9_000))),
+        Command::RemoveCredential { id: credential_id(5) },
+        Command::SetAdminPassword { password: admin_password(), is_visitors: true },
         Command::CreateNetwork { id: network_id(4), spec: Box::new(full_network()) },
         Command::RemoveNetwork { id: network_id(4) },
         Command::SetSubnets { id: network_id(4), version, subnets: vec![subnet("10.1.0.0/24")] },
         Command::SetEndpoint { id: service, endpoint: full_endpoint() },
         Command::NumberNode { id: node, number: 3 },
-        Command::CreateDocument { id: document_id(6), spec: Box::new(full_document()) },
-        Command::UpdateDocument { id: document_id(6), version, spec: Box::new(full_document()) },
-        Command::RemoveDocument { id: document_id(6) },
+        Command::CreateSecretOrConfig { id: secret_or_config_id(6), spec: Box::new(full_secret_or_config()) },
+        Command::UpdateSecretOrConfig { id: secret_or_config_id(6), version, spec: Box::new(full_secret_or_config()) },
+        Command::RemoveSecretOrConfig { id: secret_or_config_id(6) },
         Command::LetNodeGo { id: node },
         Command::MoveVolumes {
             names: vec![text()],
@@ -475,14 +475,14 @@ pub(crate) fn every_command() -> Vec<Command> {
             to: node_id(2),
             planned_at: version,
         },
-        Command::PutGuest(Box::new(guest())),
-        Command::SettleGuest {
-            id: guest().id,
+        Command::PutAttachedContainer(Box::new(attached_container())),
+        Command::SettleAttachedContainer {
+            id: attached_container().id,
             version,
-            addresses: guest().addresses,
+            addresses: attached_container().addresses,
             error: text(),
         },
-        Command::RemoveGuest { id: guest().id },
+        Command::RemoveAttachedContainer { id: attached_container().id },
         Command::ReplaceAuthority {
             version,
             authority: Box::new(cluster().authority),

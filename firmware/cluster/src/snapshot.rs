@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use self::written_task::{Origins, WrittenTask};
 use crate::{
-    Access, Cluster, ClusterState, Command, Document, Guest, Image, Network, Node, NodeId,
+    ClientCredential, Cluster, ClusterState, Command, SecretOrConfig, AttachedContainer, Image, Network, Node, NodeId,
     OsRollout, PasswordHash, Service, ServiceId, Stack, Task, TaskId, TaskSpec, Timestamp, Version,
     Volumes,
     format::{self, FormatError, Used, Vocabulary},
@@ -49,11 +49,15 @@ struct Snapshot {
     tasks: Vec<(WrittenTask, usize)>,
     images: Vec<Arc<Image>>,
     removed_nodes: Vec<(NodeId, Timestamp)>,
-    accesses: Table<Access>,
-    owner_password: Option<PasswordHash>,
+    #[serde(rename = "accesses")]
+    credentials: Table<ClientCredential>,
+    #[serde(rename = "owner_password")]
+    admin_password: Option<PasswordHash>,
     networks: Table<Network>,
-    documents: Table<Document>,
-    guests: Vec<Arc<Guest>>,
+    #[serde(rename = "documents")]
+    secrets_and_configs: Table<SecretOrConfig>,
+    #[serde(rename = "guests")]
+    attached_containers: Vec<Arc<AttachedContainer>>,
     volumes: Volumes,
     os_rollout: Option<Arc<OsRollout>>,
     stacks: Vec<Arc<Stack>>,
@@ -99,11 +103,11 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         tasks,
         images,
         removed_nodes,
-        accesses,
-        owner_password,
+        credentials,
+        admin_password,
         networks,
-        documents,
-        guests,
+        secrets_and_configs,
+        attached_containers,
         volumes,
         os_rollout,
         stacks,
@@ -133,11 +137,11 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         specs: table.specs,
         images: images.values().cloned().collect(),
         removed_nodes: removed_nodes.iter().map(|(id, at)| (*id, *at)).collect(),
-        accesses: accesses.clone(),
-        owner_password: owner_password.clone(),
+        credentials: credentials.clone(),
+        admin_password: admin_password.clone(),
         networks: networks.clone(),
-        documents: documents.clone(),
-        guests: guests.values().cloned().collect(),
+        secrets_and_configs: secrets_and_configs.clone(),
+        attached_containers: attached_containers.values().cloned().collect(),
         volumes: volumes.clone(),
         os_rollout: os_rollout.clone(),
         offsite: offsite.clone(),
@@ -169,11 +173,11 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         tasks,
         images,
         removed_nodes,
-        accesses,
-        owner_password,
+        credentials,
+        admin_password,
         networks,
-        documents,
-        guests,
+        secrets_and_configs,
+        attached_containers,
         volumes,
         os_rollout,
         stacks,
@@ -194,10 +198,10 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         nodes: nodes.into_iter().map(|node| (node.id, node)).collect(),
         images: images.into_iter().map(|image| (image.digest, image)).collect(),
         removed_nodes: Arc::new(removed_nodes.into_iter().collect()),
-        accesses,
-        owner_password,
+        credentials,
+        admin_password,
         networks,
-        documents,
+        secrets_and_configs,
         volumes,
         os_rollout,
         offsite,
@@ -214,7 +218,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         // These are filled below, together with the index.
         services: Table::default(),
         tasks: Objects::default(),
-        guests: Objects::default(),
+        attached_containers: Objects::default(),
         index: Index::default(),
         last_origin: None,
     };
@@ -225,8 +229,8 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         let spec = spec.ok_or(DecodeError::MissingSpec { id: task.id })?;
         state.put_task(WrittenTask { spec, ..task }.read(&mut origins));
     }
-    for guest in guests {
-        state.enter_guest(Arc::unwrap_or_clone(guest));
+    for attached in attached_containers {
+        state.enter_attached_container(Arc::unwrap_or_clone(attached));
     }
     Ok(state)
 }

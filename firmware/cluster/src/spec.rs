@@ -4,7 +4,7 @@ use std::{net::IpAddr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{DocumentFile, ImageReference, Labels, Platform, TaskPrivileges};
+use crate::{SecretOrConfigFile, ImageReference, Labels, Platform, TaskPrivileges};
 
 /// The spec of a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,7 +115,8 @@ pub struct ContainerSpec {
     /// The size of `/dev/shm` in bytes; 0 means 64 MiB.
     pub shared_memory_bytes: u64,
     /// Secrets, then configs.
-    pub documents: Vec<DocumentFile>,
+    #[serde(rename = "documents")]
+    pub secrets_and_configs: Vec<SecretOrConfigFile>,
     /// The container's extra privileges.
     pub privileges: TaskPrivileges,
     /// The size limit of the writable layer in bytes; 0 is unlimited.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Content, DocumentId, DocumentSpec, NetworkId, NetworkSpec, ServiceId, ServiceSpec, Timestamp,
+    Content, SecretOrConfigId, SecretOrConfigSpec, NetworkId, NetworkSpec, ServiceId, ServiceSpec, Timestamp,
     Version,
 };
 
@@ -91,13 +91,15 @@ pub struct StackDeployment {
     /// New networks.
     pub networks: Vec<(NetworkId, NetworkSpec)>,
     /// New and changed secrets and configs.
-    pub documents: Vec<(DocumentId, DocumentSpec)>,
+    #[serde(rename = "documents")]
+    pub secrets_and_configs: Vec<(SecretOrConfigId, SecretOrConfigSpec)>,
     /// The services.
     pub services: Vec<(ServiceId, ServiceSpec)>,
     /// Services to remove.
     pub removed_services: Vec<ServiceId>,
     /// Secrets and configs to remove.
-    pub removed_documents: Vec<DocumentId>,
+    #[serde(rename = "removed_documents")]
+    pub removed_secrets_and_configs: Vec<SecretOrConfigId>,
     /// See [`Stack::retired_networks`].
     pub retired_networks: Vec<NetworkId>,
     /// See [`StackRevision::restores`].

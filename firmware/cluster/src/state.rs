@@ -5,8 +5,8 @@ pub(crate) mod registry_login;
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
-    Access, AccessId, Address, Cluster, ContainerId, Digest, Document, DocumentId, DocumentKind,
-    Guest, Image, ImageName, ImageReference, Network, NetworkId, Node, NodeId, Origin, OsRollout,
+    ClientCredential, CredentialId, Address, Cluster, ContainerId, Digest, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind,
+    AttachedContainer, Image, ImageName, ImageReference, Network, NetworkId, Node, NodeId, Origin, OsRollout,
     PasswordHash, Resources, Service, ServiceId, Slot, Stack, Task, TaskId, Timestamp, Version,
     Volumes,
     index::Index,
@@ -28,11 +28,11 @@ pub struct ClusterState {
     pub(crate) tasks: Objects<TaskId, Task>,
     pub(crate) images: Objects<Digest, Image>,
     pub(crate) removed_nodes: Arc<BTreeMap<NodeId, Timestamp>>,
-    pub(crate) accesses: Table<Access>,
-    pub(crate) owner_password: Option<PasswordHash>,
+    pub(crate) credentials: Table<ClientCredential>,
+    pub(crate) admin_password: Option<PasswordHash>,
     pub(crate) networks: Table<Network>,
-    pub(crate) documents: Table<Document>,
-    pub(crate) guests: Objects<ContainerId, Guest>,
+    pub(crate) secrets_and_configs: Table<SecretOrConfig>,
+    pub(crate) attached_containers: Objects<ContainerId, AttachedContainer>,
     pub(crate) volumes: Volumes,
     pub(crate) os_rollout: Option<Arc<OsRollout>>,
     pub(crate) stacks: Objects<String, Stack>,
@@ -63,11 +63,11 @@ impl PartialEq for ClusterState {
             tasks,
             images,
             removed_nodes,
-            accesses,
-            owner_password,
+            credentials,
+            admin_password,
             networks,
-            documents,
-            guests,
+            secrets_and_configs,
+            attached_containers,
             volumes,
             os_rollout,
             stacks,
@@ -91,11 +91,11 @@ impl PartialEq for ClusterState {
             && *tasks == other.tasks
             && *images == other.images
             && *removed_nodes == other.removed_nodes
-            && *accesses == other.accesses
-            && *owner_password == other.owner_password
+            && *credentials == other.credentials
+            && *admin_password == other.admin_password
             && *networks == other.networks
-            && *documents == other.documents
-            && *guests == other.guests
+            && *secrets_and_configs == other.secrets_and_configs
+            && *attached_containers == other.attached_containers
             && *volumes == other.volumes
             && *os_rollout == other.os_rollout
             && *stacks == other.stacks
@@ -151,13 +151,13 @@ impl ClusterState {
     }
 
     /// The client credentials, by ID. Expired ones remain until new ones are issued.
-    pub const fn accesses(&self) -> &Objects<AccessId, Access> {
-        self.accesses.all()
+    pub const fn credentials(&self) -> &Objects<CredentialId, ClientCredential> {
+        self.credentials.all()
     }
 
     /// Client credentials by name.
-    pub fn access_by_name(&self, name: &str) -> Option<&Access> {
-        self.accesses.by_name(name)
+    pub fn credential_by_name(&self, name: &str) -> Option<&ClientCredential> {
+        self.credentials.by_name(name)
     }
 
     /// The networks, by ID.
@@ -177,18 +177,18 @@ impl ClusterState {
     }
 
     /// The secrets and configs, by ID.
-    pub const fn documents(&self) -> &Objects<DocumentId, Document> {
-        self.documents.all()
+    pub const fn secrets_and_configs(&self) -> &Objects<SecretOrConfigId, SecretOrConfig> {
+        self.secrets_and_configs.all()
     }
 
     /// A secret or a config by its name.
-    pub fn document_by_name(&self, kind: DocumentKind, name: &str) -> Option<&Document> {
-        self.documents.by_kind_and_name(kind.kind(), name)
+    pub fn secret_or_config_by_name(&self, kind: SecretOrConfigKind, name: &str) -> Option<&SecretOrConfig> {
+        self.secrets_and_configs.by_kind_and_name(kind.kind(), name)
     }
 
     /// The standalone containers on overlay networks.
-    pub const fn guests(&self) -> &Objects<ContainerId, Guest> {
-        &self.guests
+    pub const fn attached_containers(&self) -> &Objects<ContainerId, AttachedContainer> {
+        &self.attached_containers
     }
 
     /// Whether an address is allocated to a service, a standalone container or a non-terminal task.
@@ -287,16 +287,16 @@ impl ClusterState {
     }
 
     /// Inserts or replaces a standalone container.
-    pub(crate) fn enter_guest(&mut self, guest: Guest) {
-        self.take_guest(guest.id);
-        self.index.readdress(&[], &guest.addresses);
-        self.guests.insert(guest.id, Arc::new(guest));
+    pub(crate) fn enter_attached_container(&mut self, attached: AttachedContainer) {
+        self.take_attached_container(attached.id);
+        self.index.readdress(&[], &attached.addresses);
+        self.attached_containers.insert(attached.id, Arc::new(attached));
     }
 
     /// Removes a standalone container.
-    pub(crate) fn take_guest(&mut self, id: ContainerId) -> Option<Arc<Guest>> {
-        let guest = self.guests.remove(&id)?;
-        self.index.readdress(&guest.addresses, &[]);
-        Some(guest)
+    pub(crate) fn take_attached_container(&mut self, id: ContainerId) -> Option<Arc<AttachedContainer>> {
+        let attached = self.attached_containers.remove(&id)?;
+        self.index.readdress(&attached.addresses, &[]);
+        Some(attached)
     }
 }

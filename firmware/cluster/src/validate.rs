@@ -1,8 +1,8 @@
 //! Spec validation. The API and the state machine share it, so their errors match.
 
 mod container;
-mod document;
-mod guest;
+mod secret_or_config;
+mod attached_container;
 mod text;
 
 use std::{collections::BTreeSet, net::IpAddr};
@@ -12,8 +12,8 @@ use crate::{
     ResourceLimits, RestartCondition, RestartPolicy, SCHEDULE_LABEL, Schedule, ServiceMode,
     ServiceSpec, SubnetSpec, TaskSpec, UpdateConfig, VOLUME_LABEL, format, limits,
 };
-pub use document::document_spec;
-pub use guest::guest;
+pub use secret_or_config::secret_or_config_spec;
+pub use attached_container::attached_container;
 use text::{duration, labels, list, optional_duration, text};
 
 /// The networks that exist on every node.
@@ -113,11 +113,11 @@ pub fn cluster_spec(spec: &ClusterSpec) -> Result<(), Rejection> {
             return Err(Rejection::invalid("address pool", reason));
         }
     }
-    spec.shared_address.map_or(Ok(()), shared_address)
+    spec.floating_ip.map_or(Ok(()), floating_ip)
 }
 
 /// Checks that an address can be the floating IP.
-fn shared_address(ip: IpAddr) -> Result<(), Rejection> {
+fn floating_ip(ip: IpAddr) -> Result<(), Rejection> {
     let is_a_hosts = match ip {
         IpAddr::V4(ip) => {
             let is_special = ip.is_unspecified() || ip.is_loopback() || ip.is_link_local();
@@ -141,8 +141,8 @@ pub fn network_spec(spec: &NetworkSpec) -> Result<(), Rejection> {
     }
     labels("labels", &spec.labels)?;
     labels("options", &spec.options)?;
-    if spec.driver.is_home() {
-        home_network(spec)?;
+    if spec.driver.is_lan() {
+        lan_network(spec)?;
     }
     let invalid = |reason: String| Err(Rejection::invalid("subnet", reason));
     for (index, SubnetSpec { subnet, range, gateway, reserved }) in spec.subnets.iter().enumerate()
@@ -180,7 +180,7 @@ pub fn network_spec(spec: &NetworkSpec) -> Result<(), Rejection> {
 }
 
 /// Checks the rules specific to macvlan and ipvlan networks.
-fn home_network(spec: &NetworkSpec) -> Result<(), Rejection> {
+fn lan_network(spec: &NetworkSpec) -> Result<(), Rejection> {
     if spec.is_ingress {
         let reason = "the ingress network must use the overlay driver";
         return Err(Rejection::invalid("driver", reason));

@@ -23,7 +23,7 @@ impl ClusterState {
         {
             return Some(format!("node {}", node.description.hostname));
         }
-        if self.cluster().is_some_and(|cluster| cluster.spec.shared_address == Some(ip)) {
+        if self.cluster().is_some_and(|cluster| cluster.spec.floating_ip == Some(ip)) {
             return Some("the node with the floating IP".to_owned());
         }
         let mut overlays =

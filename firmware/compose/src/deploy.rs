@@ -12,12 +12,12 @@ use std::{collections::BTreeSet, fmt::Display};
 
 use bramble_api_types::{
     ErrorDetail,
-    document::{Document, DocumentSpec},
+    secret_or_config::{SecretOrConfig, SecretOrConfigSpec},
     network::Network,
     service::{Service, ServiceSpec},
     stack::{Accepted, Change, DeployRequest, Layout, LayoutRequest},
 };
-use bramble_cluster::{DocumentKind, Rejection};
+use bramble_cluster::{SecretOrConfigKind, Rejection};
 
 #[cfg(unix)]
 pub use self::content::inode_identity;
@@ -45,11 +45,11 @@ pub trait Cluster {
     async fn networks(&self, label: Option<&str>) -> Result<Vec<Network>, Self::Error>;
 
     /// Lists secrets or configs.
-    async fn documents(
+    async fn secrets_and_configs(
         &self,
-        kind: DocumentKind,
+        kind: SecretOrConfigKind,
         label: &str,
-    ) -> Result<Vec<Document>, Self::Error>;
+    ) -> Result<Vec<SecretOrConfig>, Self::Error>;
 
     /// Creates, updates or removes one object.
     async fn apply(&self, step: &Step) -> Result<(), Self::Error>;
@@ -74,7 +74,7 @@ pub trait Cluster {
     async fn image_digest(&self, name: &str) -> Option<String>;
 
     /// Compares a secret with the stored one of the same name.
-    async fn compare_secret(&self, secret: &DocumentSpec) -> Result<SecretState, Self::Error>;
+    async fn compare_secret(&self, secret: &SecretOrConfigSpec) -> Result<SecretState, Self::Error>;
 }
 
 /// The result of [`Cluster::compare_secret`].
@@ -112,8 +112,8 @@ pub async fn existing<C: Cluster>(cluster: &C, name: &str) -> Result<Existing, C
     let label = format!("{STACK_LABEL}={name}");
     Ok(Existing {
         networks: cluster.networks(Some(&label)).await?,
-        secrets: cluster.documents(DocumentKind::Secret, &label).await?,
-        configs: cluster.documents(DocumentKind::Config, &label).await?,
+        secrets: cluster.secrets_and_configs(SecretOrConfigKind::Secret, &label).await?,
+        configs: cluster.secrets_and_configs(SecretOrConfigKind::Config, &label).await?,
         services: cluster.services(&label).await?,
     })
 }
@@ -145,7 +145,7 @@ pub async fn preview<C: Cluster>(
     let mut changed_secrets = BTreeSet::new();
     for secret in &stack.secrets {
         let name = &secret.name;
-        if existing.document(DocumentKind::Secret, name).is_none() {
+        if existing.secret_or_config(SecretOrConfigKind::Secret, name).is_none() {
             continue;
         }
         match cluster.compare_secret(secret).await? {

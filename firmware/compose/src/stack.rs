@@ -23,7 +23,7 @@ use std::{
 };
 
 use bramble_api_types::{
-    document::DocumentSpec,
+    secret_or_config::SecretOrConfigSpec,
     network::NewNetwork,
     service::ServiceSpec,
     stack::{PullPolicy, ResolveImage, SourceTree, StackSources, StackSpec},
@@ -64,9 +64,9 @@ pub struct Stack {
     /// The stack's own networks, excluding external ones.
     pub networks: Vec<NewNetwork>,
     /// Secrets, with their data.
-    pub secrets: Vec<DocumentSpec>,
+    pub secrets: Vec<SecretOrConfigSpec>,
     /// Configs, with their data.
-    pub configs: Vec<DocumentSpec>,
+    pub configs: Vec<SecretOrConfigSpec>,
     /// Services.
     pub services: Vec<ServiceSpec>,
     /// Warnings about settings that have no effect in a cluster.
@@ -176,7 +176,7 @@ fn objects(
             let place = vec![kind.to_owned(), key.clone()];
             let data = content(object, &place, folder, environment, files)?;
             let (name, labels) = (text(&object["name"]), labels(&stack.name, &object["labels"]));
-            let spec = DocumentSpec { name, labels, ..DocumentSpec::default() }.with_content(&data);
+            let spec = SecretOrConfigSpec { name, labels, ..SecretOrConfigSpec::default() }.with_content(&data);
             objects.push(spec.with_templating(object.get("template_driver").map(text)));
         }
     }

@@ -15,7 +15,7 @@ pub mod imager_password;
 mod images;
 mod lenient;
 mod network;
-mod owner;
+mod admin;
 mod soundness;
 #[cfg(test)]
 mod tests;
@@ -33,7 +33,7 @@ use serde::Deserialize;
 pub use images::ImagesConfig;
 pub use lenient::heading;
 pub use network::{Method, NetworkConfig, ParsePrefixedError, Prefixed, TimeConfig, WifiConfig};
-pub use owner::{OwnerConfig, OwnerPassword, with_owner_password};
+pub use admin::{AdminConfig, AdminPassword, with_admin_password};
 use soundness::{api_address, hostname, locate, mqtt_url};
 use text::Text;
 pub use text::{SyntaxError, parse_file};
@@ -69,7 +69,7 @@ pub struct Config {
     /// Time servers.
     pub time: TimeConfig,
     /// The admin password.
-    pub owner: OwnerConfig,
+    pub owner: AdminConfig,
 }
 
 /// `[board]`

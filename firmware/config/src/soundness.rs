@@ -34,7 +34,7 @@ pub(super) fn passphrase<'de, D: Deserializer<'de>>(from: D) -> Result<Option<St
     }
 }
 
-pub(super) fn owner_password<'de, D: Deserializer<'de>>(
+pub(super) fn admin_password<'de, D: Deserializer<'de>>(
     from: D,
 ) -> Result<Option<String>, D::Error> {
     let is_sound = |text: &str| text.chars().count() >= 8 && text.len() <= 256;

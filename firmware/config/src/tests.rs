@@ -244,9 +244,9 @@ fn the_hash_replaces_only_the_admin_password() {
     let text =
         "[owner] # me\r\npassword = 'open sesame' # secret\r\n[board]\r\nhostname = \"a\"\r\n";
     let expected = text.replace("'open sesame'", "\"hash:1\"");
-    assert_eq!(with_owner_password(text.as_bytes(), "hash:1"), Some(expected.into_bytes()));
+    assert_eq!(with_admin_password(text.as_bytes(), "hash:1"), Some(expected.into_bytes()));
     for text in ["", "[owner]\n", "[owner\npassword = \"open sesame\"\n", "owner = 3\n"] {
-        assert_eq!(with_owner_password(text.as_bytes(), "hash:1"), None, "{text}");
+        assert_eq!(with_admin_password(text.as_bytes(), "hash:1"), None, "{text}");
     }
 }
 

@@ -3,7 +3,7 @@
 //! The leader checks the password, so failed login attempts are counted in one place. Each operation
 //! works from any node, and its `_on_leader` half serves the route that it is forwarded to.
 
-use bramble_api_types::access::{Bundle, NewAccess};
+use bramble_api_types::credential::{Bundle, NewCredential};
 use bramble_cluster::{Command, Feature, PasswordHash};
 use bramble_planner::claim::{self, ClaimWindow};
 use hyper::{Method, StatusCode};
@@ -76,7 +76,7 @@ pub fn status_on_leader(control: &Control) -> Result<PasswordStatus, ControlErro
     let state = control.cluster.state();
     state.cluster().ok_or(ControlError::Discovering)?;
     let (has_password, window) =
-        (state.owner_password().is_some(), *control.passwords.window.borrow());
+        (state.admin_password().is_some(), *control.passwords.window.borrow());
     if !has_password && window == ClaimWindow::Pending {
         let message = "the admin password is being set up, which may need every node to be updated";
         let message = if state.supports(Feature::FirstPassword) {
@@ -111,9 +111,9 @@ pub async fn choose_on_leader(control: &Control, attempt: Attempt) -> Result<(),
     require_claimable(control)?;
     // The log decides between concurrent visitors. Earlier releases know only the first command.
     let command = if control.cluster.state().is_first_visit((control.cluster.now)()) {
-        Command::SetOwnerPassword { password, is_visitors: true }
+        Command::SetAdminPassword { password, is_visitors: true }
     } else {
-        Command::SwapOwnerPassword(None, Box::new(password))
+        Command::SwapAdminPassword(None, Box::new(password))
     };
     control.cluster.change(command).await?;
     tracing::warn!(client = %attempt.client, "the admin password was set from the dashboard");
@@ -136,10 +136,10 @@ pub async fn import_password(control: &Control, hash: &str) -> Result<(), Contro
 pub async fn import_on_leader(control: &Control, hash: &str) -> Result<(), ControlError> {
     crypt::check(hash).map_err(|error| ControlError::BadRequest(error.to_string()))?;
     let state = control.cluster.state();
-    if state.owner_password().is_none() {
+    if state.admin_password().is_none() {
         state.require(Feature::FirstPassword)?;
         let password = PasswordHash { crypt: Some(hash.to_owned()), ..PasswordHash::default() };
-        control.cluster.change(Command::SwapOwnerPassword(None, Box::new(password))).await?;
+        control.cluster.change(Command::SwapAdminPassword(None, Box::new(password))).await?;
         tracing::info!("the admin password was set from Raspberry Pi Imager");
     }
     Ok(())
@@ -154,7 +154,7 @@ pub async fn set_password(control: &Control, text: &str) -> Result<String, Contr
 
 pub async fn set_on_leader(control: &Control, text: String) -> Result<String, ControlError> {
     let state = control.cluster.state();
-    let known = state.owner_password();
+    let known = state.admin_password();
     let password = match (hash::from_text(&text), known) {
         // A hash in the file is older than the cluster's password.
         (Some(_), Some(_)) => return Ok(text),
@@ -171,7 +171,7 @@ pub async fn set_on_leader(control: &Control, text: String) -> Result<String, Co
         }
     };
     let text = hash::to_text(&password);
-    control.cluster.change(Command::SetOwnerPassword { password, is_visitors: false }).await?;
+    control.cluster.change(Command::SetAdminPassword { password, is_visitors: false }).await?;
     tracing::info!("the admin password was set from bramble.toml");
     Ok(text)
 }
@@ -199,13 +199,13 @@ pub async fn change_on_leader(
     check_on_leader(control, &change.current).await?;
     let password = control.passwords.hash(change.new_password.clone()).await?;
     // One log entry, so that a leader change cannot leave the other sessions signed in.
-    let mut commands = vec![Command::SetOwnerPassword { password, is_visitors: false }];
+    let mut commands = vec![Command::SetAdminPassword { password, is_visitors: false }];
     if let Some(kept) = &change.sign_out_except {
         let state = control.cluster.state();
-        let others = state.accesses().values().filter(|access| {
-            sessions::describe(&access.name).is_some() && access.id.to_string() != *kept
+        let others = state.credentials().values().filter(|credential| {
+            sessions::describe(&credential.name).is_some() && credential.id.to_string() != *kept
         });
-        commands.extend(others.map(|access| Command::RemoveAccess { id: access.id }));
+        commands.extend(others.map(|credential| Command::RemoveCredential { id: credential.id }));
     }
     // A removal fails only if that session has already ended.
     let outcomes = (control.cluster.propose)(commands).await?;
@@ -226,12 +226,12 @@ pub async fn check_password(control: &Control, attempt: &Attempt) -> Result<(), 
 pub async fn check_on_leader(control: &Control, attempt: &Attempt) -> Result<(), ControlError> {
     let state = control.cluster.state();
     let expected = state
-        .owner_password()
+        .admin_password()
         .ok_or_else(|| ControlError::Conflict("no admin password is set yet".to_owned()))?;
     control.passwords.verify(expected, attempt.password.clone(), &attempt.client).await?;
     if expected.crypt.is_some() {
         let own = Box::new(control.passwords.hash(attempt.password.clone()).await?);
-        let swap = Command::SwapOwnerPassword(Some(Box::new(expected.clone())), own.clone());
+        let swap = Command::SwapAdminPassword(Some(Box::new(expected.clone())), own.clone());
         // A rejection means that another sign-in or a change came first.
         (control.cluster.propose)(vec![swap]).await?;
         return require_current(control, &own, attempt).await;
@@ -246,10 +246,10 @@ async fn require_current(
     attempt: &Attempt,
 ) -> Result<(), ControlError> {
     let state = control.cluster.state();
-    if let Some(current) = state.owner_password()
+    if let Some(current) = state.admin_password()
         && (current == verified
             || control.passwords.is_correct(current, attempt.password.clone()).await?)
-        && control.cluster.state().owner_password() == Some(current)
+        && control.cluster.state().admin_password() == Some(current)
     {
         return Ok(());
     }
@@ -268,13 +268,13 @@ pub async fn issue_credentials(
 pub async fn issue_on_leader(control: &Control, attempt: &Attempt) -> Result<Bundle, ControlError> {
     check_on_leader(control, attempt).await?;
     let Attempt { client, name, days, .. } = attempt;
-    if control.cluster.state().access_by_name(name).is_some() {
+    if control.cluster.state().credential_by_name(name).is_some() {
         let message =
             format!("a client credential named {name} already exists: choose another name");
         return Err(ControlError::Conflict(message));
     }
     let days = days.unwrap_or(VALIDITY_DAYS);
-    let request = NewAccess { name: name.clone(), is_read_only: false, days };
+    let request = NewCredential { name: name.clone(), is_read_only: false, days };
     let bundle = credentials::issue(control, request).await?;
     tracing::info!(%client, %name, "issued a client credential from the dashboard");
     Ok(bundle)

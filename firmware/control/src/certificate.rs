@@ -6,7 +6,7 @@ use std::{convert::Infallible, net::IpAddr, sync::Arc, time::Duration};
 
 use bramble_cluster::{Digest, NetworkMap, Timestamp};
 use bramble_peering::{
-    access::{self, ServerKey},
+    credential::{self, ServerKey},
     authority::{self, Authority, AuthorityError},
 };
 use rustls::{
@@ -45,7 +45,7 @@ fn sign(control: &Control, request: &CertificateRequest) -> Result<Option<String
         authority.sign_server(public_key, hostname, addresses, clocks(control))
     });
     // Cross-signed certificates follow, for clients that trust only a former CA.
-    let signed = signed.map(|signed| signed + &access::pem(&authority::links(cluster)));
+    let signed = signed.map(|signed| signed + &credential::pem(&authority::links(cluster)));
     signed.map(Some).map_err(|error| ControlError::internal(&error))
 }
 
@@ -81,7 +81,7 @@ impl ServerCertificate {
             let description = control.node.facts().description;
             let own = description.addresses.iter().map(|address| address.ip());
             // The floating IP may move to this node at any moment.
-            let floating_ip = map.borrow().shared_address;
+            let floating_ip = map.borrow().floating_ip;
             let signer = map.borrow().authority.map(|authority| authority.digest);
             let request = CertificateRequest {
                 public_key: key.public_key(),
@@ -90,7 +90,7 @@ impl ServerCertificate {
             };
             // The signer's clock may have differed from this node's, so the certificate's dates count.
             let is_fresh = self.0.borrow().as_ref().is_some_and(|certified| {
-                clocks(control).into_iter().all(|now| access::is_fresh(certified, now))
+                clocks(control).into_iter().all(|now| credential::is_fresh(certified, now))
             });
             if !is_fresh
                 || last.as_ref().is_none_or(|(issued, by)| *issued != request || *by != signer)

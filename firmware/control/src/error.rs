@@ -208,7 +208,7 @@ impl From<EngineError> for ControlError {
             EngineError::Forbidden(_) => Self::Refused { status: StatusCode::FORBIDDEN, message },
             EngineError::Network(JoinError::Refused(rejection)) => rejection.into(),
             EngineError::Network(JoinError::NoAddress { .. }) => Self::Unavailable(message),
-            EngineError::Network(JoinError::Unknown { .. } | JoinError::Home { .. }) => {
+            EngineError::Network(JoinError::Unknown { .. } | JoinError::Lan { .. }) => {
                 Self::Missing(message)
             }
             EngineError::Network(JoinError::Address(_)) => Self::BadRequest(message),

@@ -26,7 +26,7 @@ pub mod containers;
 pub mod credentials;
 pub mod diagnostics;
 pub mod disks;
-pub mod documents;
+pub mod secrets_and_configs;
 pub mod events;
 pub mod exec;
 pub mod filters;

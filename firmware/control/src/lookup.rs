@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bramble_api_types::builtin::{self, BUILTIN, Builtin};
 use bramble_cluster::{
-    ClusterState, DesiredState, Document, DocumentId, DocumentKind, Image, ImageName, Network,
+    ClusterState, DesiredState, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, Image, ImageName, Network,
     Node, NodeId, Service, ServiceId, Slot, Task, TaskId,
 };
 
@@ -89,22 +89,22 @@ pub fn network<'a>(state: &'a ClusterState, name: &str) -> Result<NamedNetwork<'
 }
 
 /// The secret or config with this ID, name or unique ID prefix.
-pub fn document<'a>(
+pub fn secret_or_config<'a>(
     state: &'a ClusterState,
-    kind: DocumentKind,
+    kind: SecretOrConfigKind,
     name: &str,
-) -> Result<&'a Document, ControlError> {
-    let documents = || state.documents().values().map(AsRef::as_ref);
-    let of_kind = || documents().filter(|document: &&Document| document.spec.kind == kind);
-    let by_id = name.parse().ok().and_then(|id: DocumentId| of_kind().find(|it| it.id == id));
-    if let Some(document) = by_id.or_else(|| state.document_by_name(kind, name)) {
-        return Ok(document);
+) -> Result<&'a SecretOrConfig, ControlError> {
+    let objects = || state.secrets_and_configs().values().map(AsRef::as_ref);
+    let of_kind = || objects().filter(|object: &&SecretOrConfig| object.spec.kind == kind);
+    let by_id = name.parse().ok().and_then(|id: SecretOrConfigId| of_kind().find(|it| it.id == id));
+    if let Some(object) = by_id.or_else(|| state.secret_or_config_by_name(kind, name)) {
+        return Ok(object);
     }
     let noun = match kind {
-        DocumentKind::Secret => "secret",
-        DocumentKind::Config => "config",
+        SecretOrConfigKind::Secret => "secret",
+        SecretOrConfigKind::Config => "config",
     };
-    only(noun, name, of_kind().filter(|document| begins(document.id, name)).collect())
+    only(noun, name, of_kind().filter(|object| begins(object.id, name)).collect())
 }
 
 /// The image with this name, digest or unique digest prefix.

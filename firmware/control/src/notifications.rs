@@ -142,7 +142,7 @@ fn is_inside(state: &ClusterState, channel: &Channel) -> bool {
     match server.host.parse::<IpAddr>() {
         _ if server.is_loopback() => true,
         Ok(ip) => {
-            state.cluster().is_some_and(|cluster| cluster.spec.shared_address == Some(ip))
+            state.cluster().is_some_and(|cluster| cluster.spec.floating_ip == Some(ip))
                 || nodes.flat_map(|node| &node.addresses).any(|address| address.ip() == ip)
         }
         Err(_) => {

@@ -6,7 +6,7 @@
 
 use std::net::Ipv4Addr;
 
-use bramble_api_types::access::BrowserSession;
+use bramble_api_types::credential::BrowserSession;
 
 use crate::{ControlError, random::random};
 

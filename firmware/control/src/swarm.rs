@@ -57,10 +57,10 @@ pub async fn update(
         );
         return Err(ControlError::Conflict(message));
     }
-    if let Some(address) = spec.shared_address
-        && spec.shared_address != cluster.spec.shared_address
+    if let Some(address) = spec.floating_ip
+        && spec.floating_ip != cluster.spec.floating_ip
     {
-        check_shared_address(&state, address)?;
+        check_floating_ip(&state, address)?;
     }
     if spec != cluster.spec {
         control.cluster.change(Command::UpdateCluster { version, spec }).await?;
@@ -120,10 +120,10 @@ pub async fn offer_floating_ip(
     let swarm =
         leader::run_unlocked(control, Call::get("/swarm"), async { inspect(control, false) })
             .await?;
-    if let Some(current) = swarm.spec.shared_address {
+    if let Some(current) = swarm.spec.floating_ip {
         return Ok(current);
     }
-    let spec = SwarmSpec { shared_address: Some(address.to_string()), ..swarm.spec };
+    let spec = SwarmSpec { floating_ip: Some(address.to_string()), ..swarm.spec };
     let version = swarm.version.index;
     let call = Call::post(format!("/swarm/update?version={version}"), &spec);
     leader::run(control, call, update(control, Version(version), spec, Rotation::default()))
@@ -132,7 +132,7 @@ pub async fn offer_floating_ip(
 }
 
 /// A floating IP must be on a subnet of some node, and must not be a node's own address.
-pub(crate) fn check_shared_address(
+pub(crate) fn check_floating_ip(
     state: &ClusterState,
     address: IpAddr,
 ) -> Result<(), ControlError> {

@@ -16,7 +16,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use bramble_cluster::AccessId;
+use bramble_cluster::CredentialId;
 use bramble_control::{ControlError, random::random};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 use serde_json::json;
@@ -48,12 +48,12 @@ impl Default for Downloads {
 struct Pending {
     response: Response,
     /// The requester's credentials, which must still be valid at collection.
-    requester: AccessId,
+    requester: CredentialId,
 }
 
 impl Downloads {
     /// Fails if `requester` has too many unused links. It is called before the API has any effect.
-    pub(super) fn check_limit(&self, requester: AccessId) -> Result<(), ControlError> {
+    pub(super) fn check_limit(&self, requester: CredentialId) -> Result<(), ControlError> {
         if self.lock().values().filter(|it| it.requester == requester).count() >= PENDING_MAX {
             let message = "too many downloads are waiting to start: try again in 30 seconds";
             return Err(ControlError::Unavailable(message.to_owned()));
@@ -66,7 +66,7 @@ impl Downloads {
         &self,
         mut response: Response,
         disposition: HeaderValue,
-        requester: AccessId,
+        requester: CredentialId,
     ) -> Result<Response, ControlError> {
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_DISPOSITION, disposition);
@@ -116,7 +116,7 @@ pub(super) async fn collect(
     }
     let map = dashboard.control.node.network_map();
     match dashboard.downloads.take(&ticket) {
-        Some(pending) if map.accesses.contains_key(&pending.requester) => pending.response,
+        Some(pending) if map.credentials.contains_key(&pending.requester) => pending.response,
         _ => {
             let message = "this link has expired: start the download again in the dashboard\n";
             (StatusCode::GONE, message).into_response()
@@ -132,15 +132,15 @@ mod tests {
     async fn uncollected_responses_are_limited_and_expire() {
         let downloads = Downloads { lifetime: Duration::ZERO, ..Downloads::default() };
         let offer = || {
-            downloads.check_limit(AccessId::from_random(1))?;
+            downloads.check_limit(CredentialId::from_random(1))?;
             let disposition = HeaderValue::from_static("attachment");
-            downloads.offer("data".into_response(), disposition, AccessId::from_random(1))
+            downloads.offer("data".into_response(), disposition, CredentialId::from_random(1))
         };
         for _ in 0..PENDING_MAX {
             assert!(offer().is_ok());
         }
         assert!(offer().is_err());
-        assert!(downloads.check_limit(AccessId::from_random(2)).is_ok());
+        assert!(downloads.check_limit(CredentialId::from_random(2)).is_ok());
         let expired = async {
             while !downloads.lock().is_empty() {
                 tokio::time::sleep(Duration::from_millis(1)).await;

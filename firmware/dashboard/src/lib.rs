@@ -27,7 +27,7 @@ use axum::{
     routing::{get, post},
 };
 use bramble_api::Client;
-use bramble_api_types::access::Bundle;
+use bramble_api_types::credential::Bundle;
 use bramble_control::{
     Control, ControlError,
     admin::{self, Attempt},

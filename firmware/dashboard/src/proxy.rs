@@ -12,8 +12,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bramble_api::{ApiError, Hold, Prefix, Upload, bearer_token, restrict, restrict_to_metrics};
-use bramble_api_types::access::Bundle;
-use bramble_cluster::AccessId;
+use bramble_api_types::credential::Bundle;
+use bramble_cluster::CredentialId;
 use bramble_control::{
     ControlError, credentials,
     peer::{FORWARDED, JSON_BYTES},
@@ -143,14 +143,14 @@ pub(super) enum Scope {
 
 impl Dashboard {
     /// The credentials that a token belongs to, and what they permit.
-    pub(super) fn authenticate(&self, token: &str) -> Result<(AccessId, Scope), ControlError> {
+    pub(super) fn authenticate(&self, token: &str) -> Result<(CredentialId, Scope), ControlError> {
         let (map, now) = (self.control.node.network_map(), (self.control.cluster.now)());
-        if let Some(access) = credentials::find(&map.accesses, token, now) {
-            let scope = if access.is_read_only { Scope::ReadOnly } else { Scope::Full };
-            return Ok((access.id, scope));
+        if let Some(credential) = credentials::find(&map.credentials, token, now) {
+            let scope = if credential.is_read_only { Scope::ReadOnly } else { Scope::Full };
+            return Ok((credential.id, scope));
         }
-        if let Some(access) = credentials::find_for_metrics(&map.accesses, token, now) {
-            return Ok((access.id, Scope::Metrics));
+        if let Some(credential) = credentials::find_for_metrics(&map.credentials, token, now) {
+            return Ok((credential.id, Scope::Metrics));
         }
         // A node that has just started knows no tokens, and a 401 would sign the browser out.
         if map.boards.is_empty() {

@@ -195,7 +195,7 @@ async fn a_session_can_use_the_api_until_revoked() {
     visit.post("/password", "password=open+sesame&again=open+sesame").await;
     assert_eq!(visit.post("/sign-in", "password=open+barley").await.status, 403);
     let signed = visit.post("/sign-in", "password=open+sesame").await;
-    let access: Value = serde_json::from_slice(&signed.body).expect("credentials");
+    let credential: Value = serde_json::from_slice(&signed.body).expect("credentials");
     let ask = async |method: &str, path: &str, token: &Value| {
         let token = token.as_str().expect("a token");
         visit
@@ -206,12 +206,12 @@ async fn a_session_can_use_the_api_until_revoked() {
             .await
             .status
     };
-    assert_eq!(ask("GET", "/api/services", &access["token"]).await, 200);
-    assert_eq!(ask("GET", "/api/services", &access["name"]).await, 401, "invalid token");
+    assert_eq!(ask("GET", "/api/services", &credential["token"]).await, 200);
+    assert_eq!(ask("GET", "/api/services", &credential["name"]).await, 401, "invalid token");
     assert_eq!(visit.get("/api/services").await.status, 401);
-    let own = format!("/api/bramble/accesses/{}", access["name"].as_str().expect("a name"));
-    assert_eq!(ask("DELETE", &own, &access["token"]).await, 204);
-    assert_eq!(ask("GET", "/api/services", &access["token"]).await, 401);
+    let own = format!("/api/bramble/accesses/{}", credential["name"].as_str().expect("a name"));
+    assert_eq!(ask("DELETE", &own, &credential["token"]).await, 204);
+    assert_eq!(ask("GET", "/api/services", &credential["token"]).await, 401);
 }
 
 #[tokio::test]
@@ -254,7 +254,7 @@ async fn cross_site_requests_are_rejected() {
     assert_eq!(foreign.status, 403);
     let rebound = "GET / HTTP/1.1\r\nHost: example.org\r\nConnection: close\r\n\r\n".to_owned();
     assert_eq!(visit.send(rebound).await.status, 403);
-    assert!(world.state().owner_password().is_none());
+    assert!(world.state().admin_password().is_none());
 }
 
 #[tokio::test]

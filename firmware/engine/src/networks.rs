@@ -6,7 +6,7 @@
 mod addresses;
 mod arrangement;
 mod cluster;
-mod guests;
+mod attached_containers;
 mod listeners;
 mod ports;
 mod store;
@@ -21,7 +21,7 @@ use std::{
 };
 
 use bramble_cluster::{
-    Attachment, ContainerId, Guest, Network, NetworkId, NetworkMap, NetworkSpec, NodeId, Rejection,
+    Attachment, ContainerId, AttachedContainer, Network, NetworkId, NetworkMap, NetworkSpec, NodeId, Rejection,
     Subnet, Version,
 };
 use bramble_containers::{NetworkMode as ContainerNetwork, now};
@@ -30,10 +30,10 @@ use bramble_workload::own_network;
 
 pub use self::{
     addresses::{AddressError, SubnetError},
-    guests::{Propose, Proposed},
+    attached_containers::{Propose, Proposed},
     ports::PortError,
 };
-use self::{arrangement::Board, guests::Guests, store::Store};
+use self::{arrangement::Board, attached_containers::AttachedContainers, store::Store};
 pub(crate) use self::{
     arrangement::Joining,
     request::{InvalidNetworkRequest, NetworkRequest, places},
@@ -68,7 +68,7 @@ struct Inner {
     networks: Mutex<BTreeMap<NetworkId, Network>>,
     store: Store,
     links: ContainerLinks,
-    guests: Guests,
+    attached_containers: AttachedContainers,
     look_around: LookAround,
     /// Serializes the allocation of addresses and ports.
     turn: tokio::sync::Mutex<()>,
@@ -127,7 +127,7 @@ pub enum JoinError {
         "network {name} is a macvlan or ipvlan network, which only services can use: run `docker \
          service create --network {name}`"
     )]
-    Home {
+    Lan {
         /// Its name.
         name: String,
     },
@@ -183,21 +183,21 @@ impl Networks {
         let networks = Mutex::new(store.read()?);
         let links = links.beside(run_dir.join(LINKS));
         let turn = tokio::sync::Mutex::default();
-        let guests = Guests::new();
-        let networks = Self(Arc::new(Inner { networks, store, links, guests, look_around, turn }));
+        let attached_containers = AttachedContainers::new();
+        let networks = Self(Arc::new(Inner { networks, store, links, attached_containers, look_around, turn }));
         networks.ensure_bridge();
         Ok(networks)
     }
 
     /// Adopts an earlier daemon's endpoints, and releases those of exited containers.
     pub(crate) async fn take_over(&self, is_live: impl Fn(ContainerId) -> bool) {
-        let Inner { store, links, guests, .. } = &*self.0;
+        let Inner { store, links, attached_containers, .. } = &*self.0;
         let mut known = BTreeMap::new();
         for (run, container) in store.containers().into_iter().filter(|(run, _)| is_live(*run)) {
-            known.extend(container.guest.clone().map(|guest| (run, guest)));
+            known.extend(container.attached_container.clone().map(|attached| (run, attached)));
             links.keep(run, container);
         }
-        guests.take_over(known);
+        attached_containers.take_over(known);
         for run in links.left_over().into_iter().filter(|run| !is_live(*run)) {
             self.leave(run).await;
         }
@@ -305,16 +305,16 @@ impl Networks {
     pub(crate) async fn join(&self, container: Joining) -> Result<ContainerNetwork, JoinError> {
         let joined = self.enter(&container).await;
         if joined.is_err() {
-            self.0.guests.remove(container.run);
+            self.0.attached_containers.remove(container.run);
         }
         joined
     }
 
     async fn enter(&self, container: &Joining) -> Result<ContainerNetwork, JoinError> {
-        let guest = self.guest(container).await?;
-        let shared = self.ask_cluster(guest.clone()).await?;
+        let attached = self.attached_container(container).await?;
+        let shared = self.ask_cluster(attached.clone()).await?;
         let _turn = self.0.turn.lock().await;
-        let wanted = self.arrange(container, None, guest, &shared)?;
+        let wanted = self.arrange(container, None, attached, &shared)?;
         self.link(container.run, wanted).await
     }
 
@@ -348,16 +348,16 @@ impl Networks {
     /// If allocation or link setup fails.
     pub(crate) async fn change(&self, container: Joining) -> Result<(), JoinError> {
         let before = self.container(container.run);
-        let had = before.as_ref().and_then(|before| before.guest.clone());
+        let had = before.as_ref().and_then(|before| before.attached_container.clone());
         let changed = self.change_places(&container, before.as_ref()).await;
         // Release addresses last, so that none is reassigned while the container still has it.
-        let guest = match &changed {
-            Ok(guest) => guest.clone(),
+        let attached = match &changed {
+            Ok(attached) => attached.clone(),
             Err(_) => had,
         };
-        match guest {
-            Some(guest) => self.0.guests.put(guest),
-            None => self.0.guests.remove(container.run),
+        match attached {
+            Some(attached) => self.0.attached_containers.put(attached),
+            None => self.0.attached_containers.remove(container.run),
         }
         changed.map(drop)
     }
@@ -365,7 +365,7 @@ impl Networks {
     /// Releases a container's endpoints, if any.
     pub(crate) async fn leave(&self, run: ContainerId) {
         let cut = self.0.links.cut(run).await;
-        self.0.guests.remove(run);
+        self.0.attached_containers.remove(run);
         match cut {
             Ok(()) => self.0.store.forget(run),
             Err(error) => {
@@ -391,7 +391,7 @@ impl Networks {
         &self,
         container: &Joining,
         before: Option<&LinkedContainer>,
-        guest: Option<Guest>,
+        attached_container: Option<AttachedContainer>,
         shared: &[Attachment],
     ) -> Result<LinkedContainer, JoinError> {
         let Surroundings { node, map, .. } = (self.0.look_around)();
@@ -400,7 +400,7 @@ impl Networks {
             containers.iter().filter(|(run, _)| **run != container.run).collect();
         let networks = self.networks().clone();
         let board = Board { node, map: &map, networks: &networks, others: &others, shared };
-        Ok(LinkedContainer { guest, ..board.arrange(container, before)? })
+        Ok(LinkedContainer { attached_container, ..board.arrange(container, before)? })
     }
 }
 

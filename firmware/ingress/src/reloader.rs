@@ -49,7 +49,7 @@ pub async fn run(
             }
         };
         let next = tokio::select! {
-            next = agent.document_changed(PROXY_SECRET, configuration.as_ref()) => next,
+            next = agent.secret_or_config_changed(PROXY_SECRET, configuration.as_ref()) => next,
             Ok(()) = fingerprints.changed() => continue,
             never = follow => match never {},
         };

@@ -5,7 +5,7 @@
 //! down and places tasks.
 
 mod batch;
-mod documents;
+mod secrets_and_configs;
 mod map;
 mod orders;
 mod session;

@@ -165,7 +165,7 @@ impl Leader {
             if !self.propose(leadership.term, vec![record]).await {
                 return false;
             }
-            if state.accesses() != self.consensus.state().accesses() {
+            if state.credentials() != self.consensus.state().credentials() {
                 sleep(MAP_DELAY).await;
             }
         }

@@ -30,7 +30,7 @@ use self::places::Ends;
 pub use self::places::is_assignable_link_local;
 use crate::{
     blocking::blocking,
-    home_links::{self, Cable, HomeLinkError},
+    lan_links::{self, Cable, LanLinkError},
     linked::{LinkedContainer, LinkedContainers, MTU, PREFIX, RESOLVER, ipv4},
     sysctl,
 };
@@ -62,12 +62,12 @@ pub enum LinkError {
     },
     /// The container could not be attached to the LAN.
     #[error("cannot attach container {id} to the LAN")]
-    Home {
+    Lan {
         /// The container.
         id: ContainerId,
         /// The cause.
         #[source]
-        source: HomeLinkError,
+        source: LanLinkError,
     },
     /// A sysctl or marker file could not be written.
     #[error("cannot set up the network of container {id}")]
@@ -220,7 +220,7 @@ impl ContainerLinks {
     /// Fails if the kernel rejects the removal.
     pub async fn cut(&self, id: ContainerId) -> Result<(), LinkError> {
         let may_be_on_lan =
-            self.links.borrow().get(&id).is_none_or(|it| !it.home_places.is_empty());
+            self.links.borrow().get(&id).is_none_or(|it| !it.lan_interfaces.is_empty());
         if self.links.borrow().contains_key(&id) {
             self.links.send_modify(|links| {
                 Arc::make_mut(links).remove(&id);
@@ -240,7 +240,7 @@ async fn make(id: ContainerId, path: &Path, container: &LinkedContainer) -> Resu
         set_gate(id, path, Some(gate)).await?;
     }
     connect(id, path, container).await?;
-    join_home(id, path, container).await
+    join_lan(id, path, container).await
 }
 
 /// The marker exists whenever the table does, so that a crash cannot leave a container closed.
@@ -270,7 +270,7 @@ async fn remove(id: ContainerId, path: &Path, may_be_on_lan: bool) -> Result<(),
     if path.exists() {
         // An interrupted start can leave a file that is not a namespace.
         if may_be_on_lan && let Ok(inside) = Connection::<Route>::new_in(path) {
-            home_links::leave(&inside).await.map_err(explain("remove a LAN interface", id))?;
+            lan_links::leave(&inside).await.map_err(explain("remove a LAN interface", id))?;
         }
         unmark(path, GATED);
         unmark(path, REDIRECTED);
@@ -348,7 +348,7 @@ fn enter(id: ContainerId, path: &Path) -> Result<Connection<Route>, LinkError> {
 }
 
 /// Adds a linked container's macvlan and ipvlan interfaces.
-async fn join_home(
+async fn join_lan(
     id: ContainerId,
     path: &Path,
     container: &LinkedContainer,
@@ -356,6 +356,6 @@ async fn join_home(
     let ips: Vec<Ipv4Addr> = container.places.iter().filter_map(|it| ipv4(it.ip)).collect();
     let outside = interface(id);
     let cable = Cable { outside: &outside, inside: INTERFACE, gateway: RESOLVER.0, ips: &ips };
-    let joined = home_links::join(path, cable, &container.home_places).await;
-    joined.map_err(|source| LinkError::Home { id, source })
+    let joined = lan_links::join(path, cable, &container.lan_interfaces).await;
+    joined.map_err(|source| LinkError::Lan { id, source })
 }

@@ -19,7 +19,7 @@ use crate::{
     linked::{LinkMap, RESOLVER},
     mesh::{self, MeshInputs, TunnelKeys},
     names::{Asker, Askers, NameServer, OwnNames},
-    shared_address, silence,
+    floating_ip, silence,
 };
 
 /// Retry delay for binding the DNS server, whose address the mesh assigns.
@@ -51,7 +51,7 @@ pub async fn serve_containers(
 ) -> Infallible {
     // Separate tasks, so that neither delays the other.
     let mut beside = JoinSet::new();
-    beside.spawn(shared_address::share_address(board, map.clone(), problem));
+    beside.spawn(floating_ip::share_address(board, map.clone(), problem));
     beside.spawn(answer_names(links.clone(), map.clone(), resolv_conf));
     tokio::select! {
         never = keep_mesh(board, &map, links, &keys, &proxy_dir) => never,
@@ -151,13 +151,13 @@ fn who_asks(containers: &LinkMap) -> Askers {
     for (id, container) in containers {
         let resolvers = container.resolvers.iter().map(|ip| SocketAddr::new(*ip, 53));
         let mesh = container.places.iter().map(|place| place.network);
-        let home = container.home_places.iter().map(|place| place.network);
+        let lan = container.lan_interfaces.iter().map(|place| place.network);
         let asker = Asker {
             container: *id,
-            networks: mesh.chain(home).collect(),
+            networks: mesh.chain(lan).collect(),
             resolvers: resolvers.collect(),
             has_way_out: container.places.iter().any(|place| place.has_way_out)
-                || container.home_places.iter().any(|place| place.gateway.is_some()),
+                || container.lan_interfaces.iter().any(|place| place.gateway.is_some()),
             own_names: Arc::clone(&own_names),
             links: container.links.clone(),
         };
@@ -176,7 +176,7 @@ pub async fn clean(folder: &Path) -> Result<(), CleanError> {
         links.cut(id).await?;
     }
     // Release the floating IP first, so that another node takes it quickly.
-    shared_address::remove().await?;
+    floating_ip::remove().await?;
     mesh::remove().await?;
     Ok(())
 }

@@ -35,7 +35,7 @@ mod containers;
 mod dhcp;
 pub mod firewall;
 mod gateway;
-mod home_links;
+mod lan_links;
 mod link_local;
 mod linked;
 mod mdns;
@@ -45,7 +45,7 @@ mod netlink;
 mod publish;
 mod random;
 mod segment;
-mod shared_address;
+mod floating_ip;
 mod silence;
 pub mod sntp;
 mod sysctl;
@@ -55,7 +55,7 @@ mod wifi;
 pub use container_links::{ContainerLinks, LinkError, is_assignable_link_local};
 pub use containers::{CleanError, clean, serve_containers, serve_containers_alone};
 pub use gateway::Gateway;
-pub use home_links::HomeLinkError;
+pub use lan_links::LanLinkError;
 pub use linked::{
     BoardNetwork, BoardPort, Identity, LinkMap, LinkedContainer, LinkedContainers,
     PREFIX as LINK_PREFIX, RESOLVER_INSIDE,
@@ -64,4 +64,4 @@ pub use mdns::{announce_local_names, announce_node_name};
 pub use names::{Asker, Askers, NameServer, NamesError, OwnNames};
 pub use netlink::KernelError;
 pub use segment::{Segment, SegmentError};
-pub use shared_address::share_address;
+pub use floating_ip::share_address;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bramble_cluster::{
-    Attachment, ContainerId, Gate, Guest, HomePlace, NetworkId, PortProtocol, ServiceId, Slot,
+    Attachment, ContainerId, Gate, AttachedContainer, LanInterface, NetworkId, PortProtocol, ServiceId, Slot,
 };
 use serde::{Deserialize, Serialize};
 
@@ -38,7 +38,8 @@ pub struct LinkedContainer {
     /// The container's network attachments, with the ingress network last.
     pub places: Vec<Attachment>,
     /// The container's macvlan and ipvlan attachments.
-    pub home_places: Vec<HomePlace>,
+    #[serde(rename = "home_places")]
+    pub lan_interfaces: Vec<LanInterface>,
     /// The container's upstream DNS servers. If empty, the node's are used.
     pub resolvers: Vec<IpAddr>,
     /// The container's node-local networks, with its names on each.
@@ -51,8 +52,8 @@ pub struct LinkedContainer {
     #[serde(default)]
     pub asked_hardware: Option<[u8; 6]>,
     /// The container's cluster record, if it is a standalone container on overlay networks.
-    #[serde(default)]
-    pub guest: Option<Guest>,
+    #[serde(default, rename = "guest")]
+    pub attached_container: Option<AttachedContainer>,
     /// Additional link-local addresses, which are not routed.
     #[serde(default)]
     pub link_local_ips: Vec<IpAddr>,

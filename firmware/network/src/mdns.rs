@@ -173,7 +173,7 @@ impl Role {
         let proxies = tasks.filter(|task| task.is_serving && Some(task.service) == ingress.proxy);
         let nodes = proxies.filter_map(|task| map.boards.get_key_value(&task.node));
         let (primary, _) = nodes.min_by_key(|(_, node)| (!node.is_ready, node.number))?;
-        let floating_ip = map.shared_address.and_then(ipv4);
+        let floating_ip = map.floating_ip.and_then(ipv4);
         // The longest common prefix selects the floating IP's subnet.
         let interface = addresses(map.boards.get(&me)?)
             .min_by_key(|own| floating_ip.map(|floating| floating.to_bits() ^ own.to_bits()))?;

@@ -15,7 +15,7 @@ use std::{
 };
 
 use bramble_cluster::chain;
-use bramble_config::{OwnerPassword, with_owner_password};
+use bramble_config::{AdminPassword, with_admin_password};
 use bramble_control::{Control, admin::set_password};
 use bramble_host::{Places, disk, fat32::Volume, update};
 use bramble_peering::Peering;
@@ -37,7 +37,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 #[derive(Debug)]
 pub struct Sources {
     /// `[owner] password`.
-    pub password: Option<OwnerPassword>,
+    pub password: Option<AdminPassword>,
     /// The configuration file. On an appliance it is a copy in memory.
     pub file: Option<PathBuf>,
     /// The directory with Imager's script; `None` on a Linux host.
@@ -80,7 +80,7 @@ pub async fn run(
 /// Stores the password from `bramble.toml`, then replaces it there with its hash.
 async fn store(
     control: &Control,
-    password: &OwnerPassword,
+    password: &AdminPassword,
     sources: &Sources,
     warnings: &HealthWarnings,
 ) {
@@ -113,7 +113,7 @@ async fn store(
 
 /// Replaces the file atomically. It holds other secrets, so the temporary file is private.
 fn write_to_file(path: &Path, hash: &str) -> Result<()> {
-    let content = with_owner_password(&fs::read(path)?, hash).ok_or(NOT_FOUND)?;
+    let content = with_admin_password(&fs::read(path)?, hash).ok_or(NOT_FOUND)?;
     let mut file = bramble_durable::PendingFile::create_with_mode(path, 0o600)?;
     file.write_all(&content)?;
     file.file().set_permissions(fs::metadata(path)?.permissions())?;
@@ -138,7 +138,7 @@ fn first_partition(device: &Path) -> Result<(update::Disk, u64, u64)> {
 fn replace_on(medium: &mut dyn update::Medium, start: u64, length: u64, hash: &str) -> Result<()> {
     let mut volume = Volume::open(medium, start, length)?;
     let entry = volume.find(FILE)?;
-    let mut content = with_owner_password(&volume.read(&entry)?, hash).ok_or(NOT_FOUND)?;
+    let mut content = with_admin_password(&volume.read(&entry)?, hash).ok_or(NOT_FOUND)?;
     // The padding that reserved space for the hash is no longer needed.
     while content.ends_with(b"\n\n") {
         content.pop();

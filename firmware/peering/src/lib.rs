@@ -110,7 +110,7 @@ pub use protocol::Protocol;
 pub use pulse::Pulse;
 pub use start::{Discovery, PORT, PeeringConfig, StartError};
 pub use trust::{
-    Member, Membership, MembershipError, access, authority,
+    Member, Membership, MembershipError, credential, authority,
     certificate::{CertificateError, NodeCertificate},
     clock::Clock,
     disk_key::{DiskKey, SEAL_BYTES},

@@ -1,6 +1,6 @@
 //! This node's membership and the TLS configurations derived from it.
 
-pub mod access;
+pub mod credential;
 pub mod authority;
 pub(crate) mod certificate;
 pub(crate) mod chain;

@@ -41,7 +41,7 @@ pub(crate) fn allocate(view: &mut View<'_>, draft: &mut Draft<'_>) {
     settle_networks(state, draft);
     state.removable_networks().for_each(|id| draft.command(Command::RemoveNetwork { id }));
     settle_endpoints(view, draft);
-    settle_guests(state, &mut view.addresses, draft);
+    settle_attached_containers(state, &mut view.addresses, draft);
 }
 
 /// Whether all live nodes support networks. None are created until then.
@@ -165,29 +165,29 @@ fn settle_endpoints(view: &mut View<'_>, draft: &mut Draft<'_>) {
 }
 
 /// Allocates missing addresses to standalone containers, or records the error.
-fn settle_guests(state: &ClusterState, addresses: &mut Addresses<'_>, draft: &mut Draft<'_>) {
-    for guest in state.guests().values().filter(|guest| guest.error.is_empty()) {
-        let (mut chosen, mut error) = (guest.addresses.clone(), String::new());
-        let networks = guest.places.iter().filter_map(|place| state.networks().get(&place.network));
+fn settle_attached_containers(state: &ClusterState, addresses: &mut Addresses<'_>, draft: &mut Draft<'_>) {
+    for attached in state.attached_containers().values().filter(|attached| attached.error.is_empty()) {
+        let (mut chosen, mut error) = (attached.addresses.clone(), String::new());
+        let networks = attached.places.iter().filter_map(|place| state.networks().get(&place.network));
         for network in networks {
             for subnet in &network.subnets {
                 let is_its = |it: &Address| it.network == network.id && subnet.contains(it.ip);
                 if chosen.iter().any(is_its) {
                     continue;
                 }
-                match addresses.choose(network, *subnet, Seed::Container(guest.id.bits())) {
+                match addresses.choose(network, *subnet, Seed::Container(attached.id.bits())) {
                     Some(address) => chosen.push(address),
                     None => error = addresses::full(network),
                 }
             }
         }
         if !error.is_empty() {
-            draft.reason(Subject::Cluster, format!("container {}: {error}", guest.name()));
-            chosen.clone_from(&guest.addresses);
+            draft.reason(Subject::Cluster, format!("container {}: {error}", attached.name()));
+            chosen.clone_from(&attached.addresses);
         }
-        if chosen != guest.addresses || !error.is_empty() {
-            let (id, version, addresses) = (guest.id, guest.version, chosen);
-            draft.command(Command::SettleGuest { id, version, addresses, error });
+        if chosen != attached.addresses || !error.is_empty() {
+            let (id, version, addresses) = (attached.id, attached.version, chosen);
+            draft.command(Command::SettleAttachedContainer { id, version, addresses, error });
         }
     }
 }
@@ -205,7 +205,7 @@ fn virtual_addresses(
     }
     let named = spec.task.networks.iter().filter_map(|network| state.network(&network.target));
     let mut chosen: Vec<Address> = Vec::new();
-    for network in named.filter(|it| !it.spec.is_ingress && !it.spec.driver.is_home()) {
+    for network in named.filter(|it| !it.spec.is_ingress && !it.spec.driver.is_lan()) {
         if chosen.iter().any(|address| address.network == network.id) {
             continue;
         }

@@ -5,15 +5,15 @@ mod pinned;
 use std::{collections::BTreeMap, sync::Arc};
 
 use bramble_cluster::{
-    AssignedDocument, AssignedTask, Assignment, CONTAINER_NAME_LABEL, Changes, ClusterState,
-    ContainerNetwork, DesiredState, Digest, DocumentRevision, Feature, Gate, Generation,
+    AssignedSecretOrConfig, AssignedTask, Assignment, CONTAINER_NAME_LABEL, Changes, ClusterState,
+    ContainerNetwork, DesiredState, Digest, SecretOrConfigRevision, Feature, Gate, Generation,
     ImageReference, Labels, MountKind, Node, NodeId, NodeState, OnPartition, Peer, PinnedSlots,
     Service, Slot, Task, TaskId, TaskSpec, TaskState, TaskStatus, VolumeCopy, plain_options,
     template::SERVICE_LABELS,
 };
 
 use crate::{
-    allocator::addresses::{attachments, home_places},
+    allocator::addresses::{attachments, lan_interfaces},
     network_map::compose_name,
     volumes::handover,
 };
@@ -29,7 +29,7 @@ use crate::{
 pub fn assignment(state: &ClusterState, node: NodeId, term: u64) -> Assignment {
     let mut images = Images { state, node, known: BTreeMap::new() };
     let pinned = pinned::slots(state, node);
-    let documents = documents(state, node, &pinned);
+    let secrets_and_configs = secrets_and_configs(state, node, &pinned);
     let has_compose_tasks = !state.stacks().is_empty() && state.supports(Feature::ComposeTasks);
     let tasks = state
         .tasks_on(node)
@@ -39,7 +39,7 @@ pub fn assignment(state: &ClusterState, node: NodeId, term: u64) -> Assignment {
     Assignment {
         generation: Generation { term, version: state.version() },
         tasks,
-        documents,
+        secrets_and_configs,
         pinned,
     }
 }
@@ -50,15 +50,15 @@ pub fn detached_task(
     state: &ClusterState,
     service: &Service,
     slot: Slot,
-) -> (AssignedTask, BTreeMap<DocumentRevision, AssignedDocument>) {
+) -> (AssignedTask, BTreeMap<SecretOrConfigRevision, AssignedSecretOrConfig>) {
     let container = &service.spec.task.container;
-    let documents = container.documents.iter().filter_map(|file| {
-        let document = state.documents().get(&file.id)?;
+    let objects = container.secrets_and_configs.iter().filter_map(|file| {
+        let object = state.secrets_and_configs().get(&file.id)?;
         let revision =
-            service.spec.task.reload_signal.as_ref().map_or(file.revision, |_| document.revision);
+            service.spec.task.reload_signal.as_ref().map_or(file.revision, |_| object.revision);
         let (content, has_templates) =
-            (document.content(revision).clone(), document.spec.has_templates);
-        Some((file.source(), AssignedDocument { content, has_templates }))
+            (object.content(revision).clone(), object.spec.has_templates);
+        Some((file.source(), AssignedSecretOrConfig { content, has_templates }))
     });
     let task = AssignedTask {
         id: TaskId::default(),
@@ -72,7 +72,7 @@ pub fn detached_task(
         image: container.image.digest.or_else(|| Some(state.image(&container.image)?.digest)),
         is_withheld: false,
         attachments: Vec::new(),
-        home_places: Vec::new(),
+        lan_interfaces: Vec::new(),
         registry_login: state.login_for(&service.spec),
         volumes: Vec::new(),
         service_labels: service.spec.labels.clone(),
@@ -82,7 +82,7 @@ pub fn detached_task(
         gate: None,
         compose_name: String::new(),
     };
-    (task, documents.collect())
+    (task, objects.collect())
 }
 
 /// Whether a node's assignment may differ between two states. Takes time proportional to the diff.
@@ -90,7 +90,7 @@ pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: N
     let changes = Changes::between(before, after);
     let mut tasks = changes.tasks.iter().flat_map(|change| change.sides()).flatten();
     !changes.nodes.is_empty()
-        || !changes.documents.is_empty()
+        || !changes.secrets_and_configs.is_empty()
         || before.cluster() != after.cluster()
         || before.networks() != after.networks()
         || before.images() != after.images()
@@ -121,28 +121,28 @@ fn needs_image(task: &Task) -> bool {
 /// The secrets and configs that a node's tasks still need. A started container has its own copies,
 /// but one with a reload signal keeps receiving the latest content. The node stores those of pinned
 /// tasks.
-fn documents(
+fn secrets_and_configs(
     state: &ClusterState,
     node: NodeId,
     pinned: &PinnedSlots,
-) -> BTreeMap<DocumentRevision, AssignedDocument> {
-    let mut documents = BTreeMap::new();
+) -> BTreeMap<SecretOrConfigRevision, AssignedSecretOrConfig> {
+    let mut objects = BTreeMap::new();
     for task in state.tasks_on(node).filter(|task| task.desired == DesiredState::Running) {
         let reloads = task.spec.reload_signal.is_some() && task.status.state <= TaskState::Running;
         let is_pinned = pinned.contains_key(&(task.service, task.slot));
         if !reloads && !is_pinned && task.status.state >= TaskState::Starting {
             continue;
         }
-        for file in &task.spec.container.documents {
-            let Some(document) = state.documents().get(&file.id) else { continue };
-            let revision = if reloads { document.revision } else { file.revision };
-            let content = document.content(revision).clone();
-            let has_templates = document.spec.has_templates;
-            let source = DocumentRevision { revision, ..file.source() };
-            documents.insert(source, AssignedDocument { content, has_templates });
+        for file in &task.spec.container.secrets_and_configs {
+            let Some(object) = state.secrets_and_configs().get(&file.id) else { continue };
+            let revision = if reloads { object.revision } else { file.revision };
+            let content = object.content(revision).clone();
+            let has_templates = object.spec.has_templates;
+            let source = SecretOrConfigRevision { revision, ..file.source() };
+            objects.insert(source, AssignedSecretOrConfig { content, has_templates });
         }
     }
-    documents
+    objects
 }
 
 fn is_withheld(state: &ClusterState, task: &Task) -> bool {
@@ -224,7 +224,7 @@ fn assigned<'a>(task: &'a Task, images: &mut Images<'a>, has_compose_tasks: bool
         service_labels: template_labels(state, task).cloned().unwrap_or_default(),
         volumes: volumes.unwrap_or_default(),
         attachments: attachments(state, task),
-        home_places: home_places(state, task),
+        lan_interfaces: lan_interfaces(state, task),
         registry_login: service.map(|it| state.login_for(&it.spec)).unwrap_or_default(),
     }
 }
@@ -251,9 +251,9 @@ fn gate(state: &ClusterState, task: &Task) -> Option<Gate> {
 /// The labels of a task's service, if one of its templates may use them.
 fn template_labels<'a>(state: &'a ClusterState, task: &Task) -> Option<&'a Labels> {
     let container = &task.spec.container;
-    let mut documents = container.documents.iter().filter_map(|it| state.documents().get(&it.id));
+    let mut objects = container.secrets_and_configs.iter().filter_map(|it| state.secrets_and_configs().get(&it.id));
     let is_used = container.templates().any(|(_, text)| text.contains(SERVICE_LABELS))
-        || documents.any(|document| document.spec.has_templates);
+        || objects.any(|object| object.spec.has_templates);
     is_used.then(|| state.service(task.service))?.map(|service| &service.spec.labels)
 }
 

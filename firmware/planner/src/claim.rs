@@ -28,6 +28,6 @@ pub fn is_open(state: &ClusterState, leader: NodeId, window: ClaimWindow, now: T
         ClaimWindow::Rebooted => !state.has_content(),
     };
     is_permitted
-        && state.owner_password().is_none()
+        && state.admin_password().is_none()
         && (is_new || state.supports(Feature::FirstPassword))
 }

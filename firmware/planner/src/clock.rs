@@ -74,7 +74,7 @@ pub fn warning(own: Timestamp, cluster: Timestamp) -> Option<&'static str> {
 /// join it.
 fn has_timeouts(state: &ClusterState) -> bool {
     !state.services().is_empty()
-        || !state.accesses().is_empty()
+        || !state.credentials().is_empty()
         || state.operations().next().is_some()
         || state.nodes().values().any(|node| node.status.state == NodeState::Down)
 }

@@ -55,8 +55,8 @@ impl Planner {
         let plan = self.plan_once(state, heard, now);
         // A pending task's reason can change when an earlier one takes resources or an address.
         let takes = plan.commands.iter().any(|command| {
-            use Command::{AssignTask, SetEndpoint, SettleGuest};
-            matches!(command, AssignTask { .. } | SetEndpoint { .. } | SettleGuest { .. })
+            use Command::{AssignTask, SetEndpoint, SettleAttachedContainer};
+            matches!(command, AssignTask { .. } | SetEndpoint { .. } | SettleAttachedContainer { .. })
         });
         if takes && self.add_waiting() { self.plan_once(state, heard, now) } else { plan }
     }
@@ -134,7 +134,7 @@ impl Planner {
         (self.verdicts, self.leaving, self.now) = (verdicts, leaving, now);
 
         let mut may_have_room =
-            !boards.is_empty() || !changes.tasks.is_empty() || before.guests() != state.guests();
+            !boards.is_empty() || !changes.tasks.is_empty() || before.attached_containers() != state.attached_containers();
         for change in &changes.services {
             may_have_room |= self.agenda.note_service(change);
         }

@@ -28,11 +28,11 @@ pub fn next_command(state: &ClusterState, render: impl FnOnce() -> Content) -> O
         let enable = || IngressCommand::Enable(Box::new(state.initial_ingress_settings()));
         return is_due.then(|| Command::Ingress(enable()));
     }
-    let (service, secret) = (state.service(id), state.documents().get(&PROXY_SECRET));
+    let (service, secret) = (state.service(id), state.secrets_and_configs().get(&PROXY_SECRET));
     if !has_routes || free_ports(state) == [None, None] {
         return match service {
             Some(_) => Some(Command::RemoveService { id }),
-            None => secret.map(|_| Command::RemoveDocument { id: PROXY_SECRET }),
+            None => secret.map(|_| Command::RemoveSecretOrConfig { id: PROXY_SECRET }),
         };
     }
     let content = render();

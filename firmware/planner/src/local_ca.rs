@@ -58,7 +58,7 @@ pub struct Plan {
 /// One certificate for each `.local` route, because clients reject `*.local`, and the dashboard's.
 pub fn subjects(state: &ClusterState) -> Subjects {
     let mut dashboard = BTreeSet::from([LocalCa::DASHBOARD.to_owned()]);
-    let mut addresses = Vec::from_iter(state.cluster().and_then(|it| it.spec.shared_address));
+    let mut addresses = Vec::from_iter(state.cluster().and_then(|it| it.spec.floating_ip));
     for node in state.nodes().values().filter(|it| !it.has_left && !it.description.is_witness) {
         dashboard.extend(local_name(&node.description.hostname));
         addresses.extend(node.description.addresses.iter().map(|address| address.ip()));

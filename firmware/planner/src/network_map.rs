@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    Access, Changes, Cluster, ClusterState, ContainerNetwork, DesiredState, Digest, Feature,
-    Generation, Guest, MappedAuthority, MappedBoard, MappedEndpoint, MappedGuest, MappedNetwork,
+    ClientCredential, Changes, Cluster, ClusterState, ContainerNetwork, DesiredState, Digest, Feature,
+    Generation, AttachedContainer, MappedAuthority, MappedBoard, MappedEndpoint, MappedAttachedContainer, MappedNetwork,
     MappedTask, NetworkId, NetworkMap, Node, NodeState, Service, ServiceSpec, Task, TaskState,
     template::Context,
 };
 
 use crate::{
-    allocator::addresses::{guest_places, places_of_boards},
+    allocator::addresses::{overlay_attachments, places_of_boards},
     ingress,
     references::References,
 };
@@ -22,7 +22,7 @@ const AFFINITY_LABEL: &str = "bramble.affinity";
 pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
     let services = state.services().values();
     let tasks = state.tasks().values().filter_map(|task| Some((task.id, place(state, task)?)));
-    let accesses = state.accesses().iter().map(|(id, access)| (*id, Access::clone(access)));
+    let credentials = state.credentials().iter().map(|(id, credential)| (*id, ClientCredential::clone(credential)));
     let networks = state.networks().values().map(|network| {
         let mapped = MappedNetwork {
             name: network.spec.name.clone(),
@@ -40,13 +40,13 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
         boards: boards.map(|node| (node.id, board(state, node))).collect(),
         services: state.services().values().map(|it| (it.id, it.spec.name.clone())).collect(),
         tasks: tasks.collect(),
-        accesses: accesses.collect(),
+        credentials: credentials.collect(),
         networks: networks.collect(),
         endpoints: services
             .filter_map(|service| Some((service.id, endpoint(state, service)?)))
             .collect(),
-        shared_address: state.cluster().and_then(|cluster| cluster.spec.shared_address),
-        guests: state.guests().iter().map(|(id, it)| (*id, mapped_guest(state, it))).collect(),
+        floating_ip: state.cluster().and_then(|cluster| cluster.spec.floating_ip),
+        attached_containers: state.attached_containers().iter().map(|(id, it)| (*id, mapped_attached_container(state, it))).collect(),
         authority: state.cluster().and_then(authority),
         images: state.services().values().map(|it| (it.id, images(state, it))).collect(),
         key: state.cluster().and_then(|cluster| cluster.spec.key),
@@ -68,9 +68,9 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
     };
     !changes.nodes.is_empty()
         || before.cluster() != after.cluster()
-        || before.accesses() != after.accesses()
+        || before.credentials() != after.credentials()
         || before.networks() != after.networks()
-        || before.guests() != after.guests()
+        || before.attached_containers() != after.attached_containers()
         || before.images() != after.images()
         || before.volumes() != after.volumes()
         || before.stacks().keys().ne(after.stacks().keys())
@@ -144,13 +144,13 @@ fn hostname(state: &ClusterState, task: &Task, node: &Node) -> String {
     context.expand(name).ok().filter(|name| *name != context.node.1).unwrap_or_default()
 }
 
-fn mapped_guest(state: &ClusterState, guest: &Guest) -> MappedGuest {
-    let node = state.node(guest.node);
-    MappedGuest {
-        node: guest.node,
-        places: guest_places(state, guest),
-        names: guest.places.iter().map(|place| (place.network, place.names.clone())).collect(),
-        error: guest.error.clone(),
+fn mapped_attached_container(state: &ClusterState, attached: &AttachedContainer) -> MappedAttachedContainer {
+    let node = state.node(attached.node);
+    MappedAttachedContainer {
+        node: attached.node,
+        places: overlay_attachments(state, attached),
+        names: attached.places.iter().map(|place| (place.network, place.names.clone())).collect(),
+        error: attached.error.clone(),
         is_there: node.is_some_and(|node| node.status.state != NodeState::Down),
     }
 }

@@ -132,8 +132,8 @@ fn orphan_lost(view: &View<'_>, draft: &mut Draft<'_>) {
             release_networks(view, board.id, draft);
             continue;
         }
-        let guests = view.state.guests().values().filter(|guest| guest.node == board.node.id);
-        guests.for_each(|guest| draft.command(Command::RemoveGuest { id: guest.id }));
+        let attached_containers = view.state.attached_containers().values().filter(|attached| attached.node == board.node.id);
+        attached_containers.for_each(|attached| draft.command(Command::RemoveAttachedContainer { id: attached.id }));
         let lost = view.state.tasks_on(board.node.id);
         for task in lost.filter(|task| !task.status.state.is_terminal()) {
             if view.state.is_kept_by_volume(task) {

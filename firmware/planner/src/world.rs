@@ -105,7 +105,7 @@ impl World {
         }
         for node in after.nodes().keys().filter(|it| !may_alter_assignment(&before, after, **it)) {
             let [was, is] = [&before, after].map(|state| assignment(state, *node, 1));
-            assert_eq!((was.tasks, was.documents), (is.tasks, is.documents));
+            assert_eq!((was.tasks, was.secrets_and_configs), (is.tasks, is.secrets_and_configs));
         }
     }
 

@@ -146,15 +146,15 @@ impl RegistryServer {
             return Ok(Opened { stream: Box::new(stream), client, router, end });
         }
         let stream = self.acceptor.accept(stream).await?;
-        let Some((access, end)) = client_credentials(&stream, &self.maps, &self.clock) else {
+        let Some((credential, end)) = client_credentials(&stream, &self.maps, &self.clock) else {
             let router = self.by_password;
             return Ok(Opened { stream: Box::new(stream), client, router, end });
         };
-        let router = match access.is_read_only {
+        let router = match credential.is_read_only {
             true => self.registry.layer(middleware::map_request(restrict)),
             false => self.registry,
         };
-        Ok(Opened { stream: Box::new(stream), client: Client::Access(access.id), router, end })
+        Ok(Opened { stream: Box::new(stream), client: Client::Credential(credential.id), router, end })
     }
 
     /// The router for a connection without TLS, which only local processes may use.
@@ -196,11 +196,11 @@ async fn authenticate(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let access = bearer_token(request.headers()).and_then(|token| {
-        bramble_control::credentials::find(&maps.borrow().accesses, &token, clock.credential_time())
+    let credential = bearer_token(request.headers()).and_then(|token| {
+        bramble_control::credentials::find(&maps.borrow().credentials, &token, clock.credential_time())
             .map(|it| it.is_read_only)
     });
-    let Some(is_read_only) = access else {
+    let Some(is_read_only) = credential else {
         let message = "authentication required: run `docker login` with a client credential's token as the \
              password";
         let mut refused = Refusal::new(Code::Unauthorized, message).into_response();

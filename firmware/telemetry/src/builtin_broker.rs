@@ -6,7 +6,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use bramble_api_types::stack::{Base, StackSources};
-use bramble_cluster::{ClusterState, Command, DocumentKind, DocumentSpec, Feature, StackOwner};
+use bramble_cluster::{ClusterState, Command, SecretOrConfigKind, SecretOrConfigSpec, Feature, StackOwner};
 use bramble_config::MqttConfig;
 use bramble_control::{
     Control, ControlError,
@@ -120,11 +120,11 @@ fn claim(state: &ClusterState) -> Option<Command> {
 
 fn update_login(state: &ClusterState, login: &str) -> Option<Command> {
     let secret =
-        state.document_by_name(DocumentKind::Secret, SECRET).filter(|_| has_signature(state))?;
+        state.secret_or_config_by_name(SecretOrConfigKind::Secret, SECRET).filter(|_| has_signature(state))?;
     let content =
         with_login(str::from_utf8(&secret.spec.content).ok()?, login)?.into_bytes().into();
-    let spec = Box::new(DocumentSpec { content, ..secret.spec.clone() });
-    Some(Command::UpdateDocument { id: secret.id, version: secret.version, spec })
+    let spec = Box::new(SecretOrConfigSpec { content, ..secret.spec.clone() });
+    Some(Command::UpdateSecretOrConfig { id: secret.id, version: secret.version, spec })
 }
 
 /// A password file with `login` in place of its first line; `None` if it has that login.

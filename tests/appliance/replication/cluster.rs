@@ -18,7 +18,7 @@ use serde_json::Value;
 use super::{ledger::Ledger, probe, witness::Witness};
 use crate::{
     command::{both, given, run, wait_at},
-    computer::{Computer, OWNER},
+    computer::{Computer, ADMIN_CONFIG},
     dhcp,
     faulty_card::Disk,
     machine::{Machine, Settings},
@@ -301,7 +301,7 @@ fn board(
     adjust(segment.folder(), node, &mut settings);
     let board = Machine::with(segment, node, settings);
     let (name, key) = (name(node), segment.key());
-    let config = format!("[board]\nhostname = '{name}'\n[cluster]\nkey = '{key}'\n{OWNER}");
+    let config = format!("[board]\nhostname = '{name}'\n[cluster]\nkey = '{key}'\n{ADMIN_CONFIG}");
     board.card().configure(&config);
     board
 }

@@ -29,9 +29,9 @@ pub(super) fn check(state: &ClusterState) -> Verdict {
             own(state, &mut owners, *address, &service.id)?;
         }
     }
-    for guest in state.guests().values() {
-        for address in &guest.addresses {
-            own(state, &mut owners, *address, &guest.id)?;
+    for attached in state.attached_containers().values() {
+        for address in &attached.addresses {
+            own(state, &mut owners, *address, &attached.id)?;
         }
     }
     let subnets: Vec<Subnet> =

@@ -19,7 +19,7 @@ fn task(on_partition: OnPartition) -> AssignedTask {
         is_withheld: false,
         volumes: Vec::new(),
         attachments: Vec::new(),
-        home_places: Vec::new(),
+        lan_interfaces: Vec::new(),
         registry_login: Default::default(),
         network_of: None,
         allows_slow_start: false,

@@ -45,7 +45,7 @@ fn assignment(ids: &[TaskId]) -> Assignment {
         is_withheld: false,
         volumes: Vec::new(),
         attachments: Vec::new(),
-        home_places: Vec::new(),
+        lan_interfaces: Vec::new(),
         registry_login: Default::default(),
         network_of: None,
         allows_slow_start: false,

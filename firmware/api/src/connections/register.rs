@@ -150,7 +150,7 @@ impl Register {
 
 #[cfg(test)]
 mod tests {
-    use bramble_cluster::AccessId;
+    use bramble_cluster::CredentialId;
 
     use super::*;
 
@@ -235,11 +235,11 @@ mod tests {
     #[test]
     fn client_limits_apply_across_addresses() {
         let mut test = Test::new();
-        let access = || Client::Access(AccessId::from_random(1));
+        let credential = || Client::Credential(CredentialId::from_random(1));
         let all: Vec<_> = (0..5).map(|from| test.enter(from, 0)).collect();
         for (number, _) in &all {
-            assert_eq!(test.register.identify(*number, access()), Ok(()));
-            assert_eq!(test.register.identify(*number, access()), Ok(()));
+            assert_eq!(test.register.identify(*number, credential()), Ok(()));
+            assert_eq!(test.register.identify(*number, credential()), Ok(()));
         }
         let ended = all.iter().filter(|(_, end)| end.is_cancelled());
         assert_eq!(ended.count(), 1);

@@ -127,7 +127,7 @@ fn container() -> impl Strategy<Value = ContainerSpec> {
                 oom_score_adjustment: rest.3,
                 shared_memory_bytes: u64::from(flags.0),
                 storage_bytes: u64::from(flags.1),
-                documents: Vec::new(),
+                secrets_and_configs: Vec::new(),
                 privileges: TaskPrivileges {
                     has_no_new_privileges: flags.0,
                     is_unconfined: flags.1,

@@ -323,7 +323,7 @@ fn settings_survive_an_update_that_does_not_name_them() {
         task_history_limit: 9,
         address_pools: pools,
         subnet_prefix: 26,
-        shared_address: Some([192, 168, 1, 50].into()),
+        floating_ip: Some([192, 168, 1, 50].into()),
         is_by_hand: true,
         holds_updates: true,
         ..ClusterSpec::default()
@@ -331,10 +331,10 @@ fn settings_survive_an_update_that_does_not_name_them() {
     assert_eq!(SwarmSpec::from_cluster(&spec).into_cluster(&spec), Ok(spec.clone()));
     // Docker's client drops Bramble's extension fields.
     let by_docker =
-        SwarmSpec { shared_address: None, hold_updates: None, ..SwarmSpec::from_cluster(&spec) };
+        SwarmSpec { floating_ip: None, hold_updates: None, ..SwarmSpec::from_cluster(&spec) };
     assert_eq!(by_docker.into_cluster(&spec), Ok(spec.clone()));
-    let removing = SwarmSpec { shared_address: Some(String::new()), ..SwarmSpec::default() };
-    assert_eq!(removing.into_cluster(&spec).map(|spec| spec.shared_address), Ok(None));
+    let removing = SwarmSpec { floating_ip: Some(String::new()), ..SwarmSpec::default() };
+    assert_eq!(removing.into_cluster(&spec).map(|spec| spec.floating_ip), Ok(None));
     let mut wrong = SwarmSpec::default();
     wrong.orchestration.task_history_retention_limit = Some(-1);
     assert!(wrong.into_cluster(&ClusterSpec::default()).is_err());
@@ -354,6 +354,6 @@ async fn node_settings_supply_a_missing_floating_ip() {
     let shared = Ok("172.31.5.50".to_owned());
     assert_eq!(offer_floating_ip(&control, [172, 31, 5, 50].into()).await, shared);
     assert_eq!(offer_floating_ip(&control, [172, 31, 5, 60].into()).await, shared, "it has one");
-    let known = world.state().cluster().and_then(|cluster| cluster.spec.shared_address);
+    let known = world.state().cluster().and_then(|cluster| cluster.spec.floating_ip);
     assert_eq!(known, Some([172, 31, 5, 50].into()));
 }

@@ -1,6 +1,6 @@
 //! `bramble cluster …`
 
-mod access;
+mod credential;
 mod backup;
 pub(super) mod recovery_key;
 
@@ -57,7 +57,7 @@ pub enum Cluster {
     Update(Update),
     /// Manage client credentials
     #[command(subcommand, aliases = ["access", "credentials"])]
-    Credential(access::Access),
+    Credential(credential::Credential),
     /// Generate the recovery key that encrypts backups
     RecoveryKey {
         /// File to create (default: print the key)
@@ -134,7 +134,7 @@ impl Cluster {
                 }
                 spec.default_addr_pool = Some(changes.address_pools).filter(|it| !it.is_empty());
                 spec.subnet_size = changes.subnet_size;
-                spec.shared_address = changes.floating_ip;
+                spec.floating_ip = changes.floating_ip;
                 spec.hold_updates = changes.hold_updates;
                 update(client, &swarm, Query::new()).await?;
                 print("Cluster updated.\n")

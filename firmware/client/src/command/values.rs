@@ -1,6 +1,6 @@
 //! Parsers for command-line values in Docker's syntax.
 
-pub(super) mod document;
+pub(super) mod secret_or_config;
 pub(super) mod mount;
 pub(super) mod port;
 

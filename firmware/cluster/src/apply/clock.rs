@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Stamp;
-use crate::{Access, Applied, ClusterState, Stack, Timestamp, operation::Work};
+use crate::{ClientCredential, Applied, ClusterState, Stack, Timestamp, operation::Work};
 
 impl ClusterState {
     /// Records a step, and postpones the stored deadlines that it would shorten.
@@ -29,13 +29,13 @@ impl ClusterState {
         }
         // Dates from this run came from the wrong clock. Earlier ones were right, and credentials
         // must expire while the cluster is off.
-        for access in self.accesses.clone().all().values() {
-            if access.created_at > running_since && !access.has_expired(from) {
-                self.accesses.put(Access {
+        for credential in self.credentials.clone().all().values() {
+            if credential.created_at > running_since && !credential.has_expired(from) {
+                self.credentials.put(ClientCredential {
                     version: stamp.version,
-                    created_at: access.created_at + length,
-                    expires_at: access.expires_at + length,
-                    ..Access::clone(access)
+                    created_at: credential.created_at + length,
+                    expires_at: credential.expires_at + length,
+                    ..ClientCredential::clone(credential)
                 });
             }
         }
@@ -56,7 +56,7 @@ mod tests {
     use crate::{
         Command,
         operation::{Operation, Update},
-        sample::{access, access_id, apply_one, founded},
+        sample::{credential, credential_id, apply_one, founded},
         snapshot,
     };
 
@@ -65,8 +65,8 @@ mod tests {
         let (mut state, at) = (founded(), Timestamp::from_millis);
         let issued = [("earlier", 2_000, 9_000), ("expired", 4_000, 4_500), ("new", 4_000, 9_000)];
         for (id, (name, created, expires)) in (1..).zip(issued) {
-            let access = Access { id: access_id(id), ..access(name, expires) };
-            apply_one(&mut state, created, Command::AddAccess(Box::new(access))).unwrap();
+            let credential = ClientCredential { id: credential_id(id), ..credential(name, expires) };
+            apply_one(&mut state, created, Command::AddCredential(Box::new(credential))).unwrap();
         }
         for until in [4_500, 9_000] {
             let update = Update { kept_until: Some(at(until)), ..Update::default() };
@@ -78,7 +78,7 @@ mod tests {
             Command::StepClock { from: at(5_000), to: at(105_000), running_since: at(3_000) };
         assert_eq!(apply_one(&mut state, 5_000, step.clone()), Ok(Applied::Done));
         assert_eq!(apply_one(&mut state, 5_000, step), Ok(Applied::Unchanged));
-        let expiries = issued.map(|(name, ..)| state.access_by_name(name).unwrap().expires_at);
+        let expiries = issued.map(|(name, ..)| state.credential_by_name(name).unwrap().expires_at);
         assert_eq!(expiries, [9_000, 4_500, 109_000].map(at));
         let kept = Vec::from_iter(state.operations().filter_map(|it| it.update()?.kept_until));
         assert_eq!(kept, [4_500, 109_000].map(at));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, Content, Document, DocumentKind, DocumentSpec, ImageName, Outcome,
+    Applied, ClusterState, Content, SecretOrConfig, SecretOrConfigKind, SecretOrConfigSpec, ImageName, Outcome,
     REGISTRY_PORT, REGISTRY_PORT_ALWAYS, Rejection, ServiceId, ServiceSpec,
     ingress::{
         IngressCommand, IngressSettings, PROXY_SECRET, ROUTE_LABEL, proxy_labels, proxy_name,
@@ -75,18 +75,18 @@ impl ClusterState {
     /// Keeps no previous revision, because the proxy always gets the newest. The route limit bounds
     /// its size: users' secrets must not be able to block a route from becoming private.
     fn publish_proxy_secret(&mut self, content: &Content, stamp: Stamp) -> Outcome {
-        let kind = DocumentKind::Secret;
-        let (name, created_at) = match self.documents().get(&PROXY_SECRET) {
+        let kind = SecretOrConfigKind::Secret;
+        let (name, created_at) = match self.secrets_and_configs().get(&PROXY_SECRET) {
             Some(secret) => (secret.spec.name.clone(), secret.created_at),
-            None => (proxy_name(|name| self.document_by_name(kind, name).is_some()), stamp.at),
+            None => (proxy_name(|name| self.secret_or_config_by_name(kind, name).is_some()), stamp.at),
         };
         let (labels, content) = (proxy_labels(), content.clone());
-        self.documents.put(Document {
+        self.secrets_and_configs.put(SecretOrConfig {
             id: PROXY_SECRET,
             version: stamp.version,
             created_at,
             updated_at: stamp.at,
-            spec: DocumentSpec { kind, name, labels, content, has_templates: false },
+            spec: SecretOrConfigSpec { kind, name, labels, content, has_templates: false },
             revision: stamp.version,
             previous: None,
         });

@@ -27,7 +27,7 @@ impl ClusterState {
         }
         for wanted in &spec.subnets {
             self.check_subnet(wanted.subnet, replaced.unwrap_or(id))?;
-            match spec.driver.is_home() {
+            match spec.driver.is_lan() {
                 true => self.check_range(wanted)?,
                 false => self.check_boards_subnets(wanted.subnet)?,
             }
@@ -69,7 +69,7 @@ impl ClusterState {
         }
         for subnet in subnets {
             self.check_subnet(*subnet, id)?;
-            if !network.spec.driver.is_home() {
+            if !network.spec.driver.is_lan() {
                 self.check_boards_subnets(*subnet)?;
             }
         }
@@ -200,9 +200,9 @@ impl ClusterState {
             users.extend(tasks.map(|task| format!("a task of service {}", task.service_name)));
             users.dedup();
         }
-        users.extend(self.guests_on(id).map(|guest| {
-            let board = self.node(guest.node).map(|node| node.description.hostname.as_str());
-            format!("container {} on {}", guest.name(), board.unwrap_or_default())
+        users.extend(self.attached_containers_on(id).map(|attached| {
+            let board = self.node(attached.node).map(|node| node.description.hostname.as_str());
+            format!("container {} on {}", attached.name(), board.unwrap_or_default())
         }));
         if users.is_empty() {
             return Ok(());

@@ -210,7 +210,7 @@ impl ClusterState {
     /// Releases the images and tasks of a node that left or was removed.
     fn forget_board(&mut self, id: NodeId, parted: &str, stamp: Stamp) {
         self.drop_holder(id);
-        self.remove_guests_of(id);
+        self.remove_attached_containers_of(id);
         self.forget_spare_volumes(id);
         let tasks: Vec<_> = self.tasks_on(id).cloned().collect();
         for task in tasks.iter().filter(|task| !task.status.state.is_terminal()) {

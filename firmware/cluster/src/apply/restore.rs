@@ -89,12 +89,12 @@ impl ClusterState {
     pub fn check_blank(&self) -> Result<(), Rejection> {
         self.cluster().ok_or_else(no_cluster)?;
         let services = self.services().values().map(|it| format!("service {}", it.spec.name));
-        let documents =
-            self.documents().values().map(|it| format!("{} {}", it.spec.kind.kind(), it.spec.name));
+        let objects =
+            self.secrets_and_configs().values().map(|it| format!("{} {}", it.spec.kind.kind(), it.spec.name));
         let networks = self.networks().values().filter(|it| !it.spec.is_ingress);
         let networks = networks.map(|it| format!("network {}", it.spec.name));
         let content: Vec<_> =
-            services.chain(documents).chain(networks).take(OBJECTS_NAMED).collect();
+            services.chain(objects).chain(networks).take(OBJECTS_NAMED).collect();
         let reason = if !content.is_empty() {
             format!(
                 "the cluster is not empty ({}): use blank nodes, or remove its content",
@@ -131,9 +131,9 @@ impl ClusterState {
         let ClusterContent {
             settings,
             password,
-            accesses,
+            credentials,
             networks,
-            documents,
+            secrets_and_configs,
             services,
             stacks,
             volumes,
@@ -148,9 +148,9 @@ impl ClusterState {
         } = part;
         if let Some(settings) = settings {
             let own = &self.cluster().ok_or_else(no_cluster)?.spec;
-            let (key, shared_address) = (own.key, own.shared_address.or(settings.shared_address));
+            let (key, floating_ip) = (own.key, own.floating_ip.or(settings.floating_ip));
             // A cluster that counts as unused may dissolve into another.
-            let mut spec = ClusterSpec { key, shared_address, is_by_hand: true, ..settings };
+            let mut spec = ClusterSpec { key, floating_ip, is_by_hand: true, ..settings };
             if spec.settings.0.is_empty() {
                 spec.settings = own.settings.clone();
             }
@@ -161,26 +161,26 @@ impl ClusterState {
         self.protection = protection.or_else(|| self.protection.take());
         Arc::make_mut(&mut self.disks).extend(disks);
         // The password and credentials of the person who restores must keep working.
-        self.owner_password = self.owner_password.take().or(password);
+        self.admin_password = self.admin_password.take().or(password);
         self.restore_channels(channels);
         for login in registry_logins {
             self.registry_logins.entry(login.registry.clone()).or_insert_with(|| Arc::new(login));
         }
-        for access in accesses {
-            if self.accesses.check_new(access.id, &access.name).is_ok() {
-                self.accesses.put(access);
+        for credential in credentials {
+            if self.credentials.check_new(credential.id, &credential.name).is_ok() {
+                self.credentials.put(credential);
             }
         }
         for network in networks {
             self.install_network(network, stamp)?;
         }
-        for document in documents {
-            self.documents.check_new_of(
-                document.spec.kind.kind(),
-                document.id,
-                &document.spec.name,
+        for object in secrets_and_configs {
+            self.secrets_and_configs.check_new_of(
+                object.spec.kind.kind(),
+                object.id,
+                &object.spec.name,
             )?;
-            self.documents.put(document);
+            self.secrets_and_configs.put(object);
         }
         for service in services {
             self.install_service(service, stamp)?;

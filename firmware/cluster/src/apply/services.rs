@@ -19,7 +19,7 @@ impl ClusterState {
         validate::service_spec(spec)?;
         self.services.check_new(id, &spec.name)?;
         self.check_networks(spec)?;
-        self.check_documents(spec)?;
+        self.check_secrets_and_configs(spec)?;
         self.check_ports(id, &spec.endpoint.ports)?;
         let service = Service {
             id,
@@ -53,7 +53,7 @@ impl ClusterState {
         validate::service_spec(spec)?;
         check_same_kind(&service.spec, spec)?;
         self.check_networks(spec)?;
-        self.check_documents(spec)?;
+        self.check_secrets_and_configs(spec)?;
         self.check_ports(id, &spec.endpoint.ports)?;
         let is_changed = service.spec != *spec;
         let is_paused = matches!(
@@ -90,7 +90,7 @@ impl ClusterState {
             return Err(Rejection::NoPreviousSpec { service: service.spec.name });
         };
         self.check_networks(&previous)?;
-        self.check_documents(&previous)?;
+        self.check_secrets_and_configs(&previous)?;
         self.check_ports(id, &previous.endpoint.ports)?;
         self.enforce_routes(id, &previous)?;
         let is_same_task = previous.task == service.spec.task;

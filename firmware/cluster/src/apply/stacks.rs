@@ -121,10 +121,10 @@ impl ClusterState {
         for (id, spec) in &deployment.networks {
             next.create_network(*id, spec, stamp).map_err(about(Kind::Network, &spec.name))?;
         }
-        for (id, spec) in &deployment.documents {
-            let outcome = match next.documents().contains_key(id) {
-                true => next.update_document(*id, Version(0), spec, stamp),
-                false => next.create_document(*id, spec, stamp),
+        for (id, spec) in &deployment.secrets_and_configs {
+            let outcome = match next.secrets_and_configs().contains_key(id) {
+                true => next.update_secret_or_config(*id, Version(0), spec, stamp),
+                false => next.create_secret_or_config(*id, spec, stamp),
             };
             outcome.map_err(about(spec.kind.kind(), &spec.name))?;
         }
@@ -138,8 +138,8 @@ impl ClusterState {
                 next.check_routes(*id, spec).map_err(about(Kind::Service, &spec.name))?;
             }
         }
-        for id in &deployment.removed_documents {
-            next.remove_document(*id).map_err(about(Kind::Stack, name))?;
+        for id in &deployment.removed_secrets_and_configs {
+            next.remove_secret_or_config(*id).map_err(about(Kind::Stack, name))?;
         }
         if next.set_stack_stopped(name, false, stamp).is_ok() {
             next.record_revision(stack, deployment, stamp).map_err(about(Kind::Stack, name))?;
@@ -167,7 +167,7 @@ impl ClusterState {
     ) -> Outcome {
         let mut spec = spec.clone();
         let task = Arc::make_mut(&mut spec.task);
-        for file in task.container.documents.iter_mut().filter(|file| file.revision > planned) {
+        for file in task.container.secrets_and_configs.iter_mut().filter(|file| file.revision > planned) {
             file.revision = stamp.version;
         }
         let Some(before) = before else { return self.create_service(id, &spec, stamp) };

@@ -260,7 +260,7 @@ fn the_clusters_settings_change_by_version_and_within_limits() {
     assert_eq!(apply_one(&mut state, 1, update(0, 7)), Ok(Applied::Unchanged));
     let share = |address: &str| Command::UpdateCluster {
         version: Version(0),
-        spec: ClusterSpec { shared_address: address.parse().ok(), ..ClusterSpec::default() },
+        spec: ClusterSpec { floating_ip: address.parse().ok(), ..ClusterSpec::default() },
     };
     for address in ["0.0.0.0", "127.0.0.1", "169.254.1.1", "224.0.0.251", "255.255.255.255", "::1"]
     {
@@ -276,7 +276,7 @@ fn the_clusters_settings_change_by_version_and_within_limits() {
 
 #[test]
 fn a_visitor_sets_the_admin_password_once_within_the_first_hour() {
-    let set = |byte, is_visitors| Command::SetOwnerPassword {
+    let set = |byte, is_visitors| Command::SetAdminPassword {
         password: PasswordHash { rounds: 1, salt: [byte; 16], hash: [byte; 32], crypt: None },
         is_visitors,
     };
@@ -290,9 +290,9 @@ fn a_visitor_sets_the_admin_password_once_within_the_first_hour() {
     assert_eq!(apply_one(&mut state, 999 + hour, set(1, true)), Ok(Applied::Done));
     let refused = apply_one(&mut state, 2_000, set(2, true)).unwrap_err();
     assert!(refused.to_string().contains("already"), "{refused}");
-    assert_eq!(state.owner_password().map(|password| password.salt[0]), Some(1));
+    assert_eq!(state.admin_password().map(|password| password.salt[0]), Some(1));
     assert_eq!(apply_one(&mut state, 2_000, set(3, false)), Ok(Applied::Done));
-    assert_eq!(state.owner_password().map(|password| password.salt[0]), Some(3));
+    assert_eq!(state.admin_password().map(|password| password.salt[0]), Some(3));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use proptest::prelude::{prop, proptest};
 
 use super::{IngressCommand, IngressSettings, PROXY_SECRET, PUBLIC_LABEL, ROUTE_LABEL};
 use crate::{
-    ClusterState, Command, DocumentId, STACK_LABEL, ServiceSpec, StackDeployment, Timestamp,
+    ClusterState, Command, SecretOrConfigId, STACK_LABEL, ServiceSpec, StackDeployment, Timestamp,
     Version, limits,
     sample::{admission, apply_one, founded, service_id, spec},
     snapshot,
@@ -138,11 +138,11 @@ fn the_number_of_routes_is_limited() {
 #[test]
 fn the_proxy_secret_is_outside_the_quota_of_users() {
     let mut state = enabled();
-    let content = vec![1; limits::DOCUMENTS_BYTES + 1].into();
+    let content = vec![1; limits::SECRETS_AND_CONFIGS_BYTES + 1].into();
     submit(&mut state, Command::Ingress(IngressCommand::Publish(content))).unwrap();
-    let mut spec = Box::new(state.documents()[&PROXY_SECRET].spec.clone());
+    let mut spec = Box::new(state.secrets_and_configs()[&PROXY_SECRET].spec.clone());
     (spec.name, spec.content) = ("password".to_owned(), vec![1].into());
-    submit(&mut state, Command::CreateDocument { id: DocumentId::from_random(1), spec }).unwrap();
+    submit(&mut state, Command::CreateSecretOrConfig { id: SecretOrConfigId::from_random(1), spec }).unwrap();
 }
 
 #[test]

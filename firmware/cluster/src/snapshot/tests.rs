@@ -33,18 +33,18 @@ fn frozen_snapshots_stay_readable() {
 #[test]
 fn frozen_entries_stay_readable() {
     let mut first = every_command();
-    let guests = first.split_off(36);
+    let attached_containers = first.split_off(36);
     let moving = first.split_off(35);
     let leaving = first.split_off(34);
-    let documents = first.split_off(31);
+    let objects = first.split_off(31);
     let networks = first.split_off(26);
     for (commands, text) in [
         (first, include_str!("entry.hex")),
         (networks, include_str!("networks.hex")),
-        (documents, include_str!("documents.hex")),
+        (objects, include_str!("documents.hex")),
         (leaving, include_str!("leaving.hex")),
         (moving, include_str!("moving.hex")),
-        (guests, include_str!("guests.hex")),
+        (attached_containers, include_str!("guests.hex")),
     ] {
         let entry = Entry { at: at(1_234_567), commands };
         let now = format::encode(&entry);

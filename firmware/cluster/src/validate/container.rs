@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    document,
+    secret_or_config,
     text::{at_most, labels, list, optional_duration, text},
 };
 use crate::{
@@ -50,7 +50,7 @@ pub(super) fn container_spec(container: &ContainerSpec) -> Result<(), Rejection>
     optional_duration("stop grace period", container.stop_grace_period)?;
     stop_signal(&container.stop_signal)?;
     mounts(&container.mounts)?;
-    document::files(&container.documents)?;
+    secret_or_config::files(&container.secrets_and_configs)?;
     ulimits(&container.ulimits)?;
     devices(&container.privileges.devices)?;
     container.healthcheck.as_ref().map_or(Ok(()), healthcheck)

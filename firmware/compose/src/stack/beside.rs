@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, path::Path};
 
 use bramble_api_types::{
-    document::DocumentSpec,
-    document_reference::{ConfigReference, FileTarget},
+    secret_or_config::SecretOrConfigSpec,
+    secret_or_config_reference::{ConfigReference, FileTarget},
     mount::Mount,
     stack::SourceEntry,
 };
@@ -59,7 +59,7 @@ impl Stack {
                 let config_name = known.entry(mount.source).or_insert_with(|| {
                     let name = free_name(&self.name, &path, &self.configs);
                     let labels = [(STACK_LABEL.to_owned(), self.name.clone())].into();
-                    let config = DocumentSpec { name: name.clone(), labels, ..Default::default() };
+                    let config = SecretOrConfigSpec { name: name.clone(), labels, ..Default::default() };
                     self.configs.push(config.with_content(&content));
                     name
                 });
@@ -104,7 +104,7 @@ impl Stack {
 }
 
 /// Generates an unused config name for a file.
-fn free_name(stack: &str, path: &str, configs: &[DocumentSpec]) -> String {
+fn free_name(stack: &str, path: &str, configs: &[SecretOrConfigSpec]) -> String {
     let letter = |letter: char| match letter {
         '-' | '_' | '.' => letter,
         _ if letter.is_ascii_alphanumeric() => letter,

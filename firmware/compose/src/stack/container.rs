@@ -3,7 +3,7 @@
 use bramble_api_types::{
     Driver,
     container::{ContainerSpec, DnsConfig, Healthcheck, Ulimit},
-    document_reference::{ConfigReference, FileTarget, SecretReference},
+    secret_or_config_reference::{ConfigReference, FileTarget, SecretReference},
     mount::{BindOptions, Mount, TmpfsOptions, VolumeOptions},
 };
 use bramble_cluster::{MountKind, template::escape_unknown};

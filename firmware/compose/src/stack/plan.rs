@@ -3,13 +3,13 @@
 use std::fmt;
 
 use bramble_api_types::{
-    document::{Document, DocumentSpec},
+    secret_or_config::{SecretOrConfig, SecretOrConfigSpec},
     network::{Network, NewNetwork},
     service::{Service, ServiceSpec},
     stack::ObjectKind,
     volume::NewVolume,
 };
-use bramble_cluster::DocumentKind;
+use bramble_cluster::SecretOrConfigKind;
 
 use super::Stack;
 
@@ -19,9 +19,9 @@ pub struct Existing {
     /// Networks.
     pub networks: Vec<Network>,
     /// Secrets, without their data.
-    pub secrets: Vec<Document>,
+    pub secrets: Vec<SecretOrConfig>,
     /// Configs.
-    pub configs: Vec<Document>,
+    pub configs: Vec<SecretOrConfig>,
     /// Services.
     pub services: Vec<Service>,
 }
@@ -37,9 +37,9 @@ impl Existing {
         self.networks.iter().find(|network| network.name == name)
     }
 
-    pub(crate) fn document(&self, kind: DocumentKind, name: &str) -> Option<&Document> {
-        let documents = if kind == DocumentKind::Secret { &self.secrets } else { &self.configs };
-        documents.iter().find(|document| document.spec.name == name)
+    pub(crate) fn secret_or_config(&self, kind: SecretOrConfigKind, name: &str) -> Option<&SecretOrConfig> {
+        let objects = if kind == SecretOrConfigKind::Secret { &self.secrets } else { &self.configs };
+        objects.iter().find(|object| object.spec.name == name)
     }
 
     /// The objects that `stack` no longer has: services first, then the objects that they may use.
@@ -66,9 +66,9 @@ pub enum Step {
     /// Creates a network.
     CreateNetwork(NewNetwork),
     /// Creates a secret or config.
-    CreateDocument(DocumentKind, DocumentSpec),
+    CreateSecretOrConfig(SecretOrConfigKind, SecretOrConfigSpec),
     /// Updates a secret or config.
-    UpdateDocument { kind: DocumentKind, id: String, version: u64, spec: DocumentSpec },
+    UpdateSecretOrConfig { kind: SecretOrConfigKind, id: String, version: u64, spec: SecretOrConfigSpec },
     /// Creates a service.
     CreateService(ServiceSpec),
     /// Updates a service at its current version, which an earlier step may have advanced by
@@ -85,7 +85,7 @@ impl Step {
         match self {
             Self::CreateVolume { volume, .. } => (ObjectKind::Volume, &volume.name),
             Self::CreateNetwork(network) => (ObjectKind::Network, &network.name),
-            Self::CreateDocument(kind, spec) | Self::UpdateDocument { kind, spec, .. } => {
+            Self::CreateSecretOrConfig(kind, spec) | Self::UpdateSecretOrConfig { kind, spec, .. } => {
                 ((*kind).into(), &spec.name)
             }
             Self::CreateService(spec) | Self::UpdateService { spec, .. } => {
@@ -102,7 +102,7 @@ impl Step {
         let kind = self.object().0;
         match self {
             Self::CreateVolume { node, .. } => format!("/bramble/volumes?node={node}"),
-            Self::UpdateDocument { id, version, .. } => {
+            Self::UpdateSecretOrConfig { id, version, .. } => {
                 format!("/{kind}s/{id}/update?version={version}")
             }
             Self::UpdateService { id, .. } | Self::Remove { id, .. } => format!("/{kind}s/{id}"),
@@ -118,7 +118,7 @@ impl fmt::Display for Step {
             Self::UpdateService { id, .. } => {
                 write!(formatter, "Updating {kind} {name} (id: {id})")
             }
-            Self::UpdateDocument { .. } => write!(formatter, "Updating {kind} {name}"),
+            Self::UpdateSecretOrConfig { .. } => write!(formatter, "Updating {kind} {name}"),
             Self::Remove { .. } => write!(formatter, "Removing {kind} {name}"),
             _ => write!(formatter, "Creating {kind} {name}"),
         }
@@ -140,13 +140,13 @@ pub fn plan(stack: &Stack, existing: &Existing, prunes: bool) -> Vec<Step> {
     let networks = stack.networks.iter().filter(|it| existing.network(&it.name).is_none());
     steps.extend(networks.cloned().map(Step::CreateNetwork));
     for (kind, specs) in
-        [(DocumentKind::Secret, &stack.secrets), (DocumentKind::Config, &stack.configs)]
+        [(SecretOrConfigKind::Secret, &stack.secrets), (SecretOrConfigKind::Config, &stack.configs)]
     {
-        steps.extend(specs.iter().cloned().map(|spec| match existing.document(kind, &spec.name) {
-            Some(Document { id, version, .. }) => {
-                Step::UpdateDocument { kind, id: id.clone(), version: version.index, spec }
+        steps.extend(specs.iter().cloned().map(|spec| match existing.secret_or_config(kind, &spec.name) {
+            Some(SecretOrConfig { id, version, .. }) => {
+                Step::UpdateSecretOrConfig { kind, id: id.clone(), version: version.index, spec }
             }
-            None => Step::CreateDocument(kind, spec),
+            None => Step::CreateSecretOrConfig(kind, spec),
         }));
     }
     for mut spec in stack.services.iter().cloned() {

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bramble_api_types::{
-    document::DocumentSpec,
+    secret_or_config::SecretOrConfigSpec,
     network::Ipam,
     service::ServiceSpec,
     stack::{Action, Change, Difference, ObjectKind},
 };
-use bramble_cluster::DocumentKind;
+use bramble_cluster::SecretOrConfigKind;
 use serde_json::json;
 
 use super::{
@@ -32,16 +32,16 @@ pub(crate) fn changes(
     for step in plan(stack, existing, prunes) {
         let (kind, name) = step.object();
         let (action, differences) = match &step {
-            Step::UpdateDocument { kind: document, spec, .. } => {
-                let Some(old) = existing.document(*document, name) else { continue };
-                let content = match document {
-                    DocumentKind::Secret => {
+            Step::UpdateSecretOrConfig { kind: object_kind, spec, .. } => {
+                let Some(old) = existing.secret_or_config(*object_kind, name) else { continue };
+                let content = match object_kind {
+                    SecretOrConfigKind::Secret => {
                         changed_secrets.contains(name).then(|| (HIDDEN.into(), HIDDEN.into()))
                     }
-                    DocumentKind::Config => first_difference(&old.spec.data, &spec.data),
+                    SecretOrConfigKind::Config => first_difference(&old.spec.data, &spec.data),
                 };
                 renewed.extend(content.is_some().then(|| (kind, name.to_owned())));
-                (Action::Change, document_differences(&old.spec, spec, content))
+                (Action::Change, secret_or_config_differences(&old.spec, spec, content))
             }
             Step::UpdateService { spec, .. } => {
                 let Some(old) = existing.service(name) else { continue };
@@ -64,16 +64,16 @@ pub(crate) fn changes(
     changes
 }
 
-fn document_differences(
-    old: &DocumentSpec,
-    new: &DocumentSpec,
+fn secret_or_config_differences(
+    old: &SecretOrConfigSpec,
+    new: &SecretOrConfigSpec,
     content: Option<(String, String)>,
 ) -> Vec<Difference> {
     let labels =
-        |of: &DocumentSpec| json!({"TaskTemplate": {"ContainerSpec": {"Labels": of.labels}}});
+        |of: &SecretOrConfigSpec| json!({"TaskTemplate": {"ContainerSpec": {"Labels": of.labels}}});
     let mut found = differences(&labels(old), &labels(new));
     found.extend(content.map(|(old, new)| Difference { field: "content".to_owned(), old, new }));
-    let driver = |of: &DocumentSpec| of.templating.clone().unwrap_or_default().name;
+    let driver = |of: &SecretOrConfigSpec| of.templating.clone().unwrap_or_default().name;
     let (old, new) = (driver(old), driver(new));
     if old != new {
         found.push(Difference { field: "template_driver".to_owned(), old, new });

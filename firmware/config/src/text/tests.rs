@@ -3,7 +3,7 @@ use proptest::{
     test_runner::RngSeed,
 };
 
-use crate::{Config, TEMPLATE, parse_file, with_owner_password};
+use crate::{Config, TEMPLATE, parse_file, with_admin_password};
 
 const SAMPLE: &str = "# Zoë’s node\n[board]\nhostname = \"pi-1\"\nlabels = { room = \"Küche\", \
     disk = \"ssd\" }\n[wifi]\nssid = \"Café €\" # at home\npassword = 'back\\slash'\n[owner]\n\
@@ -117,7 +117,7 @@ fn a_secret_in_windows_1252_is_never_guessed_silently() {
     let (config, problems) = Config::read_lenient(&file);
     assert_eq!(config.owner.password.expect("it is used").text(), "Passwört");
     assert!(problems[0].contains("Windows-1252"), "{problems:?}");
-    let hashed = with_owner_password(&file, "the-hash").expect("it is replaced");
+    let hashed = with_admin_password(&file, "the-hash").expect("it is replaced");
     assert!(Config::read_lenient(&hashed).1[0].starts_with("line 4: the secret"));
 }
 
@@ -156,13 +156,13 @@ fn the_hash_replaces_only_the_password_in_every_encoding() {
         after.next();
         let expected = format!("{}\"{hash}\"{}", before.as_str(), after.as_str());
         for (file, expected) in saved(text).iter().zip(saved(&expected)) {
-            assert_eq!(with_owner_password(file, hash), Some(expected));
+            assert_eq!(with_admin_password(file, hash), Some(expected));
         }
     }
     let last = |value| utf16(&format!("[owner]\npassword = {value}"), u16::to_le_bytes);
-    assert_eq!(with_owner_password(&last("'12345678'"), "hash"), Some(last("\"hash\"    ")));
+    assert_eq!(with_admin_password(&last("'12345678'"), "hash"), Some(last("\"hash\"    ")));
     let twice = b"[owner]\npassword = 'one one one'\npassword = 'two two two'\n";
-    assert_eq!(with_owner_password(twice, hash), None);
+    assert_eq!(with_admin_password(twice, hash), None);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use bramble_api_types::stack::StackSources;
 use bramble_catalog::ID_LABEL;
 use bramble_cluster::{
-    ClusterState, Command, Document, DocumentId, DocumentKind, DocumentSpec, Labels, ServiceSpec,
+    ClusterState, Command, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, Labels, ServiceSpec,
 };
 use ring::digest::{SHA256, digest};
 
@@ -28,7 +28,7 @@ pub(crate) async fn save_files(control: &Control, service: &ServiceSpec) {
         && let Some(stack) = service.stack()
         && let Ok(sources) = stored::export(control, stack, None)
         && let Ok(json) = serde_json::to_vec(&sources)
-        && let Err(error) = save(control, DocumentKind::Secret, files_name(stack), json).await
+        && let Err(error) = save(control, SecretOrConfigKind::Secret, files_name(stack), json).await
     {
         tracing::warn!(stack, %error, "failed to keep the passwords of a removed application");
     }
@@ -49,27 +49,27 @@ pub(super) fn files(
 
 /// The files of a removed stack, whichever entry it came from.
 pub(super) fn any_files(state: &ClusterState, stack: &str) -> Option<StackSources> {
-    let secret = state.document_by_name(DocumentKind::Secret, &files_name(stack))?;
+    let secret = state.secret_or_config_by_name(SecretOrConfigKind::Secret, &files_name(stack))?;
     serde_json::from_slice(&secret.spec.content).ok()
 }
 
 /// Removes those files once the stack exists again.
 pub(super) async fn discard_files(control: &Control, stack: &str) {
     let state = control.cluster.state();
-    if let Some(secret) = state.document_by_name(DocumentKind::Secret, &files_name(stack)) {
+    if let Some(secret) = state.secret_or_config_by_name(SecretOrConfigKind::Secret, &files_name(stack)) {
         discard(control, secret.id).await;
     }
 }
 
 pub(super) fn icon<'a>(state: &'a ClusterState, source: &str, id: &str) -> Option<&'a [u8]> {
-    Some(&state.document_by_name(DocumentKind::Config, &icon_name(source, id))?.spec.content)
+    Some(&state.secret_or_config_by_name(SecretOrConfigKind::Config, &icon_name(source, id))?.spec.content)
 }
 
 /// Keeps an icon if there is space. Otherwise it continues to come from the store.
 pub(super) async fn save_icon(control: &Control, source: &str, id: &str, icon: Vec<u8>) {
     let used: usize = icons(&control.cluster.state()).map(|it| it.spec.content.len()).sum();
     if used + icon.len() <= ICONS_BYTES
-        && let Err(error) = save(control, DocumentKind::Config, icon_name(source, id), icon).await
+        && let Err(error) = save(control, SecretOrConfigKind::Config, icon_name(source, id), icon).await
     {
         tracing::warn!(id, %error, "failed to keep an application's icon");
     }
@@ -85,38 +85,38 @@ pub(crate) async fn prune_icons(control: &Control, removed: &ServiceSpec) {
     }
 }
 
-fn unused_icons(state: &ClusterState) -> Vec<DocumentId> {
+fn unused_icons(state: &ClusterState) -> Vec<SecretOrConfigId> {
     let used = installations(state).into_keys().map(|(source, id)| icon_name(source, id));
     let used = BTreeSet::from_iter(used);
     icons(state).filter(|icon| !used.contains(&icon.spec.name)).map(|icon| icon.id).collect()
 }
 
-fn icons(state: &ClusterState) -> impl Iterator<Item = &Document> {
-    let all = state.documents().values().map(|document| &**document);
-    all.filter(|it| it.spec.kind == DocumentKind::Config && it.spec.name.starts_with(ICON_PREFIX))
+fn icons(state: &ClusterState) -> impl Iterator<Item = &SecretOrConfig> {
+    let all = state.secrets_and_configs().values().map(|object| &**object);
+    all.filter(|it| it.spec.kind == SecretOrConfigKind::Config && it.spec.name.starts_with(ICON_PREFIX))
 }
 
 async fn save(
     control: &Control,
-    kind: DocumentKind,
+    kind: SecretOrConfigKind,
     name: String,
     content: Vec<u8>,
 ) -> Result<(), ControlError> {
     let (labels, content) = (Labels::new(), content.into());
-    let spec = Box::new(DocumentSpec { kind, name, labels, content, has_templates: false });
-    let command = match control.cluster.state().document_by_name(kind, &spec.name) {
+    let spec = Box::new(SecretOrConfigSpec { kind, name, labels, content, has_templates: false });
+    let command = match control.cluster.state().secret_or_config_by_name(kind, &spec.name) {
         Some(old) if old.spec == *spec => return Ok(()),
-        Some(old) => Command::UpdateDocument { id: old.id, version: old.version, spec },
+        Some(old) => Command::UpdateSecretOrConfig { id: old.id, version: old.version, spec },
         None => {
-            let id = DocumentId::from_random(u128::from_le_bytes(random()?));
-            Command::CreateDocument { id, spec }
+            let id = SecretOrConfigId::from_random(u128::from_le_bytes(random()?));
+            Command::CreateSecretOrConfig { id, spec }
         }
     };
     control.cluster.change(command).await.map(drop)
 }
 
-async fn discard(control: &Control, id: DocumentId) {
-    if let Err(error) = control.cluster.change(Command::RemoveDocument { id }).await {
+async fn discard(control: &Control, id: SecretOrConfigId) {
+    if let Err(error) = control.cluster.change(Command::RemoveSecretOrConfig { id }).await {
         tracing::warn!(%id, %error, "failed to remove an application's unused secret or config");
     }
 }

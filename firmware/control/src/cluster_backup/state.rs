@@ -15,7 +15,7 @@ use crate::{
     Control, ControlError, leader,
     peer::{self, Call},
     random::random,
-    swarm::check_shared_address,
+    swarm::check_floating_ip,
 };
 
 /// The route on which the leader exports and imports the state.
@@ -108,10 +108,10 @@ fn plan(control: &Control, state: &[u8]) -> Result<Installation, ControlError> {
     let mut preview = ClusterState::clone(&control.cluster.state());
     if let Some(settings) = &mut backup.content.settings
         && let Some(Err(error)) =
-            settings.shared_address.map(|it| check_shared_address(&preview, it))
+            settings.floating_ip.map(|it| check_floating_ip(&preview, it))
     {
         warnings.push(format!("the floating IP was not restored: {error}"));
-        settings.shared_address = None;
+        settings.floating_ip = None;
     }
     let id = u64::from_le_bytes(random()?);
     let entries = entries(id, backup.steps());
@@ -210,10 +210,10 @@ fn review(backup: &ClusterBackup, state: &ClusterState) -> BTreeSet<String> {
             size.div_ceil(1 << 20)
         ));
     }
-    for access in content.accesses.iter().filter(|it| !state.accesses().contains_key(&it.id)) {
+    for credential in content.credentials.iter().filter(|it| !state.credentials().contains_key(&it.id)) {
         warnings.insert(format!(
             "client credential {} conflicts with this cluster's and was not restored",
-            access.name
+            credential.name
         ));
     }
     for hostname in content.node_labels.keys() {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Display, sync::OnceLock};
 
 use bramble_api_types::words::word;
-use bramble_cluster::{Change, Changes, Document, DocumentKind, Node, Service, TaskId};
+use bramble_cluster::{Change, Changes, SecretOrConfig, SecretOrConfigKind, Node, Service, TaskId};
 use bramble_containers::{ContainerState, ContainerStatus};
 use bramble_engine::Event as EngineEvent;
 use bytes::Bytes;
@@ -42,7 +42,7 @@ impl Event {
     pub fn all(changes: &Changes<'_>) -> Vec<Self> {
         let services = changes.services.iter().map(Self::of_service);
         let nodes = changes.nodes.iter().map(Self::of_node);
-        services.chain(nodes).chain(changes.documents.iter().map(Self::of_document)).collect()
+        services.chain(nodes).chain(changes.secrets_and_configs.iter().map(Self::of_secret_or_config)).collect()
     }
 
     fn of_service(change: &Change<'_, Service>) -> Self {
@@ -62,13 +62,13 @@ impl Event {
             .with("role", change, |node| word(node.role))
     }
 
-    fn of_document(change: &Change<'_, Document>) -> Self {
-        let document = change.object();
-        let kind = match document.spec.kind {
-            DocumentKind::Secret => "secret",
-            DocumentKind::Config => "config",
+    fn of_secret_or_config(change: &Change<'_, SecretOrConfig>) -> Self {
+        let object = change.object();
+        let kind = match object.spec.kind {
+            SecretOrConfigKind::Secret => "secret",
+            SecretOrConfigKind::Config => "config",
         };
-        Self::new(kind, change, document.id, &document.spec.name)
+        Self::new(kind, change, object.id, &object.spec.name)
     }
 
     pub fn of_engine(event: EngineEvent) -> Self {

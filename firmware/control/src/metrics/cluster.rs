@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bramble_api_types::words::word;
 use bramble_cluster::{
-    ClusterState, DesiredState, DocumentKind, Metric, NodeState, TaskState, whole,
+    ClusterState, DesiredState, SecretOrConfigKind, Metric, NodeState, TaskState, whole,
 };
 use bramble_manager::Leadership;
 
@@ -97,13 +97,13 @@ pub(super) fn of_leader(state: &ClusterState) -> Vec<Metric> {
             state.tasks().values().map(|task| word(task.status.state)),
         ),
     ];
-    let documents = |kind| state.documents().values().filter(|it| it.spec.kind == kind).count();
+    let objects = |kind| state.secrets_and_configs().values().filter(|it| it.spec.kind == kind).count();
     metrics.extend(
         [
             ("services", state.services().len()),
             ("networks", state.networks().len()),
-            ("secrets", documents(DocumentKind::Secret)),
-            ("configs", documents(DocumentKind::Config)),
+            ("secrets", objects(SecretOrConfigKind::Secret)),
+            ("configs", objects(SecretOrConfigKind::Config)),
         ]
         .map(|(what, count)| {
             let help = format!("Number of {what}.");

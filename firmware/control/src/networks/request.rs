@@ -60,7 +60,7 @@ pub(crate) fn translate(request: Submitted<NewNetwork>) -> Result<NetworkRequest
         request.options.remove(ENCRYPTED_OPTION);
     }
     let is_known =
-        |name: &str| name == ENCRYPTED_OPTION || (driver.is_home() && LAN_OPTIONS.contains(&name));
+        |name: &str| name == ENCRYPTED_OPTION || (driver.is_lan() && LAN_OPTIONS.contains(&name));
     let ignored = request.options.keys().filter(|name| !is_known(name));
     let options = ignored.map(|name| format!("the option {name}"));
     warnings.extend(

@@ -8,7 +8,7 @@ use bramble_api_types::{
     task::container_name,
 };
 use bramble_cluster::{
-    Address, ClusterState, Guest, Network, NetworkId, NodeId, NodeState, Task, TaskState,
+    Address, ClusterState, AttachedContainer, Network, NetworkId, NodeId, NodeState, Task, TaskState,
 };
 
 /// Whether a service or container uses the network.
@@ -32,10 +32,10 @@ pub(super) fn is_occupied(state: &ClusterState, id: NetworkId) -> bool {
 }
 
 /// The standalone containers on a network.
-fn standalone(state: &ClusterState, id: NetworkId) -> impl Iterator<Item = &Guest> {
-    let guests = state.guests().values().map(AsRef::as_ref);
-    guests.filter(move |guest: &&Guest| {
-        is_up(state, guest.node) && guest.places.iter().any(|place| place.network == id)
+fn standalone(state: &ClusterState, id: NetworkId) -> impl Iterator<Item = &AttachedContainer> {
+    let attached_containers = state.attached_containers().values().map(AsRef::as_ref);
+    attached_containers.filter(move |attached: &&AttachedContainer| {
+        is_up(state, attached.node) && attached.places.iter().any(|place| place.network == id)
     })
 }
 
@@ -63,11 +63,11 @@ pub(super) fn containers(state: &ClusterState, network: &Network) -> BTreeMap<St
         let id = task.id.to_string();
         (id.clone(), container(network, id, container_name(task), &task.addresses))
     });
-    let guests = standalone(state, network.id).map(|guest| {
-        let (id, name) = (guest.container.clone(), guest.name().to_owned());
-        (id.clone(), container(network, id, name, &guest.addresses))
+    let attached_containers = standalone(state, network.id).map(|attached| {
+        let (id, name) = (attached.container.clone(), attached.name().to_owned());
+        (id.clone(), container(network, id, name, &attached.addresses))
     });
-    tasks.chain(guests).collect()
+    tasks.chain(attached_containers).collect()
 }
 
 fn container(network: &Network, id: String, name: String, addresses: &[Address]) -> Container {

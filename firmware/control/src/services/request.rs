@@ -6,7 +6,7 @@ use bramble_api_types::{
     InvalidField, container::write_image, service as json, submitted::Submitted,
 };
 use bramble_cluster::{
-    ClusterState, ContainerNetwork, Content, DocumentId, PortConfig, PublishMode, Rejection,
+    ClusterState, ContainerNetwork, Content, SecretOrConfigId, PortConfig, PublishMode, Rejection,
     ServiceSpec,
 };
 
@@ -72,7 +72,7 @@ pub(crate) fn pin(
 ) -> Result<Box<ServiceSpec>, ControlError> {
     let mut spec = pin_image(state, spec, previous);
     pin_networks(state, &mut spec, previous)?;
-    pin_documents(state, &mut spec, previous)?;
+    pin_secrets_and_configs(state, &mut spec, previous)?;
     check(&spec)?;
     // A service that was stored with an error can still be scaled down.
     if previous.is_none_or(|previous| {
@@ -139,7 +139,7 @@ fn pin_networks(
 
 /// Pins secrets and configs to their IDs and current revisions. An unchanged reference keeps its
 /// revision, so a service that was rolled back stays on the older one until a forced update.
-fn pin_documents(
+fn pin_secrets_and_configs(
     state: &ClusterState,
     spec: &mut ServiceSpec,
     previous: Option<&ServiceSpec>,
@@ -148,14 +148,14 @@ fn pin_documents(
         (it.task.force_update, it.task.reload_signal)
             == (spec.task.force_update, spec.task.reload_signal)
     });
-    let known = previous.map(|it| it.task.container.documents.as_slice()).unwrap_or_default();
-    for file in &mut Arc::make_mut(&mut spec.task).container.documents {
-        let name = if file.id == DocumentId::default() { &file.name } else { &file.id.to_string() };
-        let document = lookup::document(state, file.kind, name)?;
-        let kept = known.iter().find(|known| known.id == document.id);
-        file.id = document.id;
-        file.name.clone_from(&document.spec.name);
-        file.revision = kept.map_or(document.revision, |kept| kept.revision);
+    let known = previous.map(|it| it.task.container.secrets_and_configs.as_slice()).unwrap_or_default();
+    for file in &mut Arc::make_mut(&mut spec.task).container.secrets_and_configs {
+        let name = if file.id == SecretOrConfigId::default() { &file.name } else { &file.id.to_string() };
+        let object = lookup::secret_or_config(state, file.kind, name)?;
+        let kept = known.iter().find(|known| known.id == object.id);
+        file.id = object.id;
+        file.name.clone_from(&object.spec.name);
+        file.revision = kept.map_or(object.revision, |kept| kept.revision);
     }
     Ok(())
 }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bramble_api_types::{
-    document::{Document, DocumentSpec},
+    secret_or_config::{SecretOrConfig, SecretOrConfigSpec},
     escape,
     image::Distribution,
     network::Network,
     service::Service,
     stack::{Accepted, Base, DeployRequest, Layout, LayoutRequest, ObjectKind},
 };
-use bramble_cluster::{DocumentKind, Version};
+use bramble_cluster::{SecretOrConfigKind, Version};
 use bramble_compose::{
     deploy::{Cluster, SecretState},
     stack::Step,
@@ -21,7 +21,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::{layout, transaction};
 use crate::{
-    Control, ControlError, documents,
+    Control, ControlError, secrets_and_configs,
     filters::Filters,
     images::resolve,
     leader, lookup, networks,
@@ -68,11 +68,11 @@ impl Deployer {
 
     async fn remove(&self, path: String, kind: ObjectKind, id: &str) -> Result<(), ControlError> {
         let (control, call) = (&*self.control, Call::new(Method::DELETE, path));
-        let document = |kind| documents::remove(control, kind, id);
+        let object = |kind| secrets_and_configs::remove(control, kind, id);
         match kind {
             ObjectKind::Service => self.change(call, services::remove(control, id)).await,
-            ObjectKind::Secret => self.change(call, document(DocumentKind::Secret)).await,
-            ObjectKind::Config => self.change(call, document(DocumentKind::Config)).await,
+            ObjectKind::Secret => self.change(call, object(SecretOrConfigKind::Secret)).await,
+            ObjectKind::Config => self.change(call, object(SecretOrConfigKind::Config)).await,
             ObjectKind::Network => networks::remove(control, id).await,
             ObjectKind::Volume => {
                 Err(ControlError::Internal("a deployment never removes a volume".to_owned()))
@@ -93,14 +93,14 @@ impl Cluster for Deployer {
         networks::list(&self.control, &filters).await
     }
 
-    async fn documents(
+    async fn secrets_and_configs(
         &self,
-        kind: DocumentKind,
+        kind: SecretOrConfigKind,
         label: &str,
-    ) -> Result<Vec<Document>, ControlError> {
+    ) -> Result<Vec<SecretOrConfig>, ControlError> {
         let filters = Filters::with_label(label.to_owned());
         let call = Call::get(format!("/{}s?{}", ObjectKind::from(kind), filters.to_query()));
-        self.run(call, async { Ok(documents::list(&self.control, kind, &filters)) }).await
+        self.run(call, async { Ok(secrets_and_configs::list(&self.control, kind, &filters)) }).await
     }
 
     async fn apply(&self, step: &Step) -> Result<(), ControlError> {
@@ -116,12 +116,12 @@ impl Cluster for Deployer {
             Step::CreateNetwork(network) => {
                 networks::create(control, network.clone().into()).await.map(drop)
             }
-            Step::CreateDocument(kind, spec) => {
-                let local = documents::create(control, *kind, spec.clone());
+            Step::CreateSecretOrConfig(kind, spec) => {
+                let local = secrets_and_configs::create(control, *kind, spec.clone());
                 self.change(Call::post(path, spec), local).await
             }
-            Step::UpdateDocument { kind, id, version, spec } => {
-                let local = documents::update(control, *kind, id, Version(*version), spec.clone());
+            Step::UpdateSecretOrConfig { kind, id, version, spec } => {
+                let local = secrets_and_configs::update(control, *kind, id, Version(*version), spec.clone());
                 self.change(Call::post(path, spec), local).await
             }
             Step::CreateService(spec) => {
@@ -189,9 +189,9 @@ impl Cluster for Deployer {
         self.run(call, local).await.ok().map(|it: Distribution| it.descriptor.digest)
     }
 
-    async fn compare_secret(&self, secret: &DocumentSpec) -> Result<SecretState, ControlError> {
+    async fn compare_secret(&self, secret: &SecretOrConfigSpec) -> Result<SecretState, ControlError> {
         let call = Call::post(format!("/bramble/secrets/{}/compare", escape(&secret.name)), secret);
-        let local = async { documents::compare(&self.control, &secret.name, secret.clone()) };
+        let local = async { secrets_and_configs::compare(&self.control, &secret.name, secret.clone()) };
         let is_same = self.run(call, local).await?.is_same;
         Ok(if is_same { SecretState::Same } else { SecretState::Changed })
     }

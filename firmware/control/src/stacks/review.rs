@@ -65,8 +65,8 @@ pub(super) fn review(
     warnings.extend(apart.iter().map(|(name, text)| format!("{name}: it {text}")));
     // This must not depend on the submitted content, or a read-only client could guess a secret.
     let deployed = before.stacks().get(stack).map(|stack| stack.version);
-    for document in before.documents().values() {
-        let (spec, is_edited) = (&document.spec, deployed.is_some_and(|it| document.revision > it));
+    for object in before.secrets_and_configs().values() {
+        let (spec, is_edited) = (&object.spec, deployed.is_some_and(|it| object.revision > it));
         if is_edited && spec.labels.get(STACK_LABEL).is_some_and(|it| it == stack) {
             warnings.push(format!(
                 "{} {} was updated since the last deployment: the stack's content replaces it",
@@ -115,6 +115,6 @@ fn check_sidecar(state: &ClusterState, spec: &ServiceSpec) -> Result<Option<Stri
 fn can_publish_on(state: &ClusterState, ip: IpAddr) -> bool {
     let mut addresses = state.nodes().values().flat_map(|node| &node.description.addresses);
     (ip.is_ipv4() && ip.is_loopback())
-        || state.cluster().is_some_and(|it| it.spec.shared_address == Some(ip))
+        || state.cluster().is_some_and(|it| it.spec.floating_ip == Some(ip))
         || addresses.any(|address| address.ip() == ip)
 }

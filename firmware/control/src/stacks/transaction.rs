@@ -7,7 +7,7 @@ use bramble_api_types::{
     stack::{Accepted, Base, DeployRequest, StackSpec},
 };
 use bramble_cluster::{
-    ClusterState, Command, Content, DocumentId, DocumentKind, Feature, Kind, Labels, NetworkId,
+    ClusterState, Command, Content, SecretOrConfigId, SecretOrConfigKind, Feature, Kind, Labels, NetworkId,
     OperationId, STACK_LABEL, ServiceId, ServiceSpec, StackDeployment, limits,
     operation::OperationCommand,
 };
@@ -100,13 +100,13 @@ impl<'a> Transaction<'a> {
         missing.networks.retain(|network| state.network(&network.name).is_none());
         missing
             .secrets
-            .retain(|secret| state.document_by_name(DocumentKind::Secret, &secret.name).is_none());
+            .retain(|secret| state.secret_or_config_by_name(SecretOrConfigKind::Secret, &secret.name).is_none());
         missing
             .configs
-            .retain(|config| state.document_by_name(DocumentKind::Config, &config.name).is_none());
+            .retain(|config| state.secret_or_config_by_name(SecretOrConfigKind::Config, &config.name).is_none());
         let mut this = Self { restored: Some(volumes), ..Self::new(control, state, name) };
         this.add_networks(&missing)?;
-        this.add_documents(&missing)?;
+        this.add_secrets_and_configs(&missing)?;
         let request = DeployRequest { spec, prune: true, ..DeployRequest::default() };
         let Self { deployment, accepted, .. } = this.complete(request, None).await?;
         Ok((deployment, accepted.warnings))
@@ -165,7 +165,7 @@ impl<'a> Transaction<'a> {
     ) -> Result<Self, ControlError> {
         self.rollback = rollback;
         self.add_networks(&spec)?;
-        self.add_documents(&spec)?;
+        self.add_secrets_and_configs(&spec)?;
         self.add_services(&mut spec, &unbuilt, credentials).await?;
         if prune {
             self.add_removals(&spec);
@@ -189,7 +189,7 @@ impl<'a> Transaction<'a> {
         };
         self.is_unchanged = record(before) == record(&after)
             && before.services() == after.services()
-            && before.documents() == after.documents()
+            && before.secrets_and_configs() == after.secrets_and_configs()
             && before.networks() == after.networks();
         Ok(self)
     }
@@ -300,25 +300,25 @@ impl<'a> Transaction<'a> {
         Ok(())
     }
 
-    fn add_documents(&mut self, stack: &StackSpec) -> Result<(), ControlError> {
+    fn add_secrets_and_configs(&mut self, stack: &StackSpec) -> Result<(), ControlError> {
         for (kind, specs) in
-            [(DocumentKind::Secret, &stack.secrets), (DocumentKind::Config, &stack.configs)]
+            [(SecretOrConfigKind::Secret, &stack.secrets), (SecretOrConfigKind::Config, &stack.configs)]
         {
             for spec in specs {
                 let existing = self
                     .state
-                    .document_by_name(kind, &spec.name)
+                    .secret_or_config_by_name(kind, &spec.name)
                     .filter(|it| self.owns(&it.spec.labels));
                 let converted = spec.clone().into_cluster(kind, existing.map(|it| &it.spec));
                 let spec =
                     converted.map_err(|error| about(kind.kind(), &spec.name, &error.into()))?;
                 match existing {
                     Some(existing) if existing.spec == spec => {}
-                    Some(existing) => self.deployment.documents.push((existing.id, spec)),
+                    Some(existing) => self.deployment.secrets_and_configs.push((existing.id, spec)),
                     None => self
                         .deployment
-                        .documents
-                        .push((DocumentId::from_random(random_id()?), spec)),
+                        .secrets_and_configs
+                        .push((SecretOrConfigId::from_random(random_id()?), spec)),
                 }
             }
         }
@@ -389,12 +389,12 @@ impl<'a> Transaction<'a> {
         let kept: BTreeSet<_> = self.deployment.services.iter().map(|(id, _)| *id).collect();
         let services = state.services_of(&self.deployment.name).map(|service| service.id);
         self.deployment.removed_services = services.filter(|id| !kept.contains(id)).collect();
-        let documents = state.documents().values().filter(|it| {
+        let objects = state.secrets_and_configs().values().filter(|it| {
             let kept =
-                if it.spec.kind == DocumentKind::Secret { &stack.secrets } else { &stack.configs };
+                if it.spec.kind == SecretOrConfigKind::Secret { &stack.secrets } else { &stack.configs };
             self.owns(&it.spec.labels) && kept.iter().all(|kept| kept.name != it.spec.name)
         });
-        self.deployment.removed_documents = documents.map(|document| document.id).collect();
+        self.deployment.removed_secrets_and_configs = objects.map(|object| object.id).collect();
         let networks = state.networks().values().filter(|it| {
             self.owns(&it.spec.labels)
                 && stack.networks.iter().all(|kept| kept.name != it.spec.name)

@@ -3,7 +3,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bramble_api_types::swarm::TlsInfo;
 use bramble_cluster::{Cluster, Command, Node};
-use bramble_peering::{access, authority};
+use bramble_peering::{credential, authority};
 
 use crate::{Control, ControlError};
 
@@ -29,7 +29,7 @@ pub fn of_node(cluster: &Cluster, node: &Node) -> TlsInfo {
 fn describe(certificate: &[u8]) -> TlsInfo {
     let (subject, key) = authority::signer(certificate).unwrap_or_default();
     TlsInfo {
-        trust_root: access::pem(certificate),
+        trust_root: credential::pem(certificate),
         cert_issuer_subject: STANDARD.encode(subject),
         cert_issuer_public_key: STANDARD.encode(key),
     }

@@ -109,8 +109,8 @@ pub async fn claim(
     }
     let spec = request.spec(&ClusterSpec::default())?;
     // The floating IP from `bramble.toml` and the settings stay.
-    let ClusterSpec { shared_address, settings, .. } = cluster.spec.clone();
-    let spec = ClusterSpec { shared_address, settings, ..spec };
+    let ClusterSpec { floating_ip, settings, .. } = cluster.spec.clone();
+    let spec = ClusterSpec { floating_ip, settings, ..spec };
     control.cluster.change(Command::UpdateCluster { version: cluster.version, spec }).await?;
     let availability = request.availability()?;
     members::pin(control, &state, node, Role::Manager, availability).await?;

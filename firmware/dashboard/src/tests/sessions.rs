@@ -24,7 +24,7 @@ async fn one_request_sets_the_password_and_opens_a_recognizable_session() {
     let world = World::new(2);
     let visit = Visit::begin(&world, 2).await;
     assert_eq!(visit.post("/sign-in", "password=open+sesame&again=typo").await.status, 400);
-    assert!(world.state().owner_password().is_none());
+    assert!(world.state().admin_password().is_none());
     let agent = "User-Agent: Mozilla/5.0 (Android 14; Mobile) Gecko/128.0 Firefox/128.0\r\n";
     let form = "password=open+sesame&again=open+sesame";
     let token = visit.call("", "POST /sign-in", agent, form).await.field("token");
@@ -62,7 +62,7 @@ async fn a_password_change_needs_full_access_and_the_current_password() {
     let visit = Visit::begin(&world, 1).await;
     let own = visit.set_up().await;
     let reader = issue(&visit, &own, true).await;
-    let before = world.state().owner_password().cloned();
+    let before = world.state().admin_password().cloned();
     let correct = format!("password=open+sesame&{NEW}");
     assert_eq!(visit.call("invalid", CHANGE, "", &correct).await.status, 401);
     assert_eq!(visit.call(&reader, CHANGE, "", &correct).await.status, 403);
@@ -75,7 +75,7 @@ async fn a_password_change_needs_full_access_and_the_current_password() {
         assert_eq!(visit.call(&own, CHANGE, "", &incorrect).await.status, 403);
     }
     assert_eq!(visit.call(&own, CHANGE, "", &correct).await.status, 429);
-    assert_eq!(world.state().owner_password().cloned(), before);
+    assert_eq!(world.state().admin_password().cloned(), before);
 }
 
 #[tokio::test]

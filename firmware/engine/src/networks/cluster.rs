@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use bramble_cluster::{Attachment, Guest, GuestPlace, MappedNetwork, NetworkId, NetworkMap};
+use bramble_cluster::{Attachment, AttachedContainer, OverlayAttachment, MappedNetwork, NetworkId, NetworkMap};
 use bramble_network::LinkedContainer;
 use tokio::sync::watch;
 
@@ -11,7 +11,7 @@ use super::{JoinError, Networks, Propose, arrangement::Joining};
 impl Networks {
     /// Finds an overlay network by name or ID.
     pub fn shared(&self, name: &str) -> Option<(NetworkId, MappedNetwork)> {
-        self.0.guests.known(name)
+        self.0.attached_containers.known(name)
     }
 
     /// Applies a container's new endpoints. Its previous overlay addresses stay reserved.
@@ -19,47 +19,47 @@ impl Networks {
         &self,
         container: &Joining,
         before: Option<&LinkedContainer>,
-    ) -> Result<Option<Guest>, JoinError> {
-        let guest = self.guest(container).await?;
-        let had = before.and_then(|before| before.guest.as_ref());
-        let both = guest.as_ref().map(|guest| with_places_of(guest, had));
+    ) -> Result<Option<AttachedContainer>, JoinError> {
+        let attached = self.attached_container(container).await?;
+        let had = before.and_then(|before| before.attached_container.as_ref());
+        let both = attached.as_ref().map(|attached| with_places_of(attached, had));
         let shared = self.ask_cluster(both).await?;
         let _turn = self.0.turn.lock().await;
-        let wanted = self.arrange(container, before, guest.clone(), &shared)?;
+        let wanted = self.arrange(container, before, attached.clone(), &shared)?;
         self.0.store.remember(container.run, &wanted);
         self.0.links.change(container.run, wanted).await?;
-        Ok(guest)
+        Ok(attached)
     }
 
     /// Requests overlay addresses from the cluster, if the container needs any.
     pub(super) async fn ask_cluster(
         &self,
-        guest: Option<Guest>,
+        attached: Option<AttachedContainer>,
     ) -> Result<Vec<Attachment>, JoinError> {
-        match guest {
-            Some(guest) => self.0.guests.enter(guest).await,
+        match attached {
+            Some(attached) => self.0.attached_containers.enter(attached).await,
             None => Ok(Vec::new()),
         }
     }
 
     /// Builds a container's request for its overlay networks.
-    pub(super) async fn guest(&self, container: &Joining) -> Result<Option<Guest>, JoinError> {
+    pub(super) async fn attached_container(&self, container: &Joining) -> Result<Option<AttachedContainer>, JoinError> {
         let mut places = Vec::new();
         let wanted = container.request.places.iter();
         for place in wanted.filter(|place| self.find(&place.network).is_none()) {
-            let Some((network, mapped)) = self.0.guests.network(&place.network).await else {
+            let Some((network, mapped)) = self.0.attached_containers.network(&place.network).await else {
                 return Err(JoinError::Unknown { name: place.network.clone() });
             };
-            if mapped.driver.is_home() {
-                return Err(JoinError::Home { name: mapped.name });
+            if mapped.driver.is_lan() {
+                return Err(JoinError::Lan { name: mapped.name });
             }
             let names = container.names_on(place);
-            places.push(GuestPlace { network, names, ips: place.ips.clone() });
+            places.push(OverlayAttachment { network, names, ips: place.ips.clone() });
         }
         let node = (self.0.look_around)().node;
         let (id, container) = (container.run, container.container.clone());
-        let guest = Guest { id, node, container, places, ..Guest::default() };
-        Ok((!guest.places.is_empty()).then_some(guest))
+        let attached = AttachedContainer { id, node, container, places, ..AttachedContainer::default() };
+        Ok((!attached.places.is_empty()).then_some(attached))
     }
 
     /// Waits until all these networks are known. After boot, overlay networks appear later than
@@ -67,7 +67,7 @@ impl Networks {
     pub(crate) async fn until_known<'names>(&self, names: impl Iterator<Item = &'names String>) {
         for name in names {
             if self.find(name).is_none() {
-                self.0.guests.until_known(name).await;
+                self.0.attached_containers.until_known(name).await;
             }
         }
     }
@@ -81,13 +81,13 @@ impl Networks {
     ) -> Infallible {
         let node = (self.0.look_around)().node;
         tokio::select! {
-            never = self.0.guests.keep(node, maps, propose) => never,
+            never = self.0.attached_containers.keep(node, maps, propose) => never,
             never = self.follow_cluster() => never,
         }
     }
 
     async fn follow_cluster(&self) -> Infallible {
-        let mut heard = self.0.guests.heard();
+        let mut heard = self.0.attached_containers.heard();
         loop {
             let now = heard.borrow_and_update().clone();
             let linked = Arc::clone(&self.0.links.subscribe().borrow());
@@ -107,10 +107,10 @@ impl Networks {
     }
 }
 
-/// Adds the endpoints that `had` has on other networks to `guest`.
-fn with_places_of(guest: &Guest, had: Option<&Guest>) -> Guest {
-    let mut both = guest.clone();
-    let is_new = |it: &&GuestPlace| guest.places.iter().all(|place| place.network != it.network);
+/// Adds the endpoints that `had` has on other networks to `attached`.
+fn with_places_of(attached: &AttachedContainer, had: Option<&AttachedContainer>) -> AttachedContainer {
+    let mut both = attached.clone();
+    let is_new = |it: &&OverlayAttachment| attached.places.iter().all(|place| place.network != it.network);
     both.places.extend(had.into_iter().flat_map(|had| &had.places).filter(is_new).cloned());
     both
 }

@@ -7,7 +7,7 @@ use bramble_cluster::{
 };
 use bramble_planner::{assignment, may_alter_assignment};
 
-use super::documents;
+use super::secrets_and_configs;
 
 /// The assignments of one session.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl Orders {
             return None;
         }
         let (mut new, told) = (assignment(state, node, term), self.told.as_ref());
-        self.is_behind = documents::hold_back(&mut new, told);
+        self.is_behind = secrets_and_configs::hold_back(&mut new, told);
         if told.is_some_and(|told| is_same_order(&new, told)) {
             return None;
         }
@@ -47,8 +47,8 @@ impl Orders {
 /// reported it, and image holders matter only until the image is fetched.
 pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
     // Unused secrets and configs are dropped with the next change.
-    let has_documents = new.documents.keys().all(|key| old.documents.contains_key(key));
-    has_documents
+    let has_secrets_or_configs = new.secrets_and_configs.keys().all(|key| old.secrets_and_configs.contains_key(key));
+    has_secrets_or_configs
         && new.pinned == old.pinned
         && new.tasks.len() == old.tasks.len()
         && new.tasks.iter().zip(&old.tasks).all(|(new, old)| {
@@ -66,7 +66,7 @@ pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
                 is_withheld,
                 // Set at placement and constant for the task's lifetime.
                 attachments: _,
-                home_places: _,
+                lan_interfaces: _,
                 registry_login,
                 volumes,
                 service_labels,

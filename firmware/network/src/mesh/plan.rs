@@ -42,7 +42,7 @@ pub(super) struct Plan {
     /// The primary address of each local Compose task, by its address on the ingress network.
     pub(super) primaries: BTreeMap<IpAddr, IpAddr>,
     /// The other nodes' IPv6 LAN addresses.
-    pub(super) homes: BTreeSet<Ipv6Addr>,
+    pub(super) lan_addresses: BTreeSet<Ipv6Addr>,
     /// The subnets of encrypted networks.
     pub(super) encrypted: BTreeSet<Subnet>,
     /// The encrypted tunnel, if a container of this node is on a network that needs it.
@@ -199,7 +199,7 @@ impl Plan {
             proxy_backends: ingress::backends(map, me),
             containers: ips(false),
             kept_in: ips(true),
-            homes: homes(map, me),
+            lan_addresses: lan_addresses(map, me),
             encrypted: encrypted.flat_map(|network| &network.subnets).copied().collect(),
             secure: secure(map, me, containers),
             own_subnets,
@@ -308,7 +308,7 @@ fn all_subnets(map: &NetworkMap, me: NodeId, own_subnets: &BTreeSet<Subnet>) -> 
     subnets
 }
 
-fn homes(map: &NetworkMap, me: NodeId) -> BTreeSet<Ipv6Addr> {
+fn lan_addresses(map: &NetworkMap, me: NodeId) -> BTreeSet<Ipv6Addr> {
     let others = map.boards.iter().filter(|(id, _)| **id != me);
     let ips = others.flat_map(|(_, board)| &board.addresses).map(std::net::SocketAddr::ip);
     let ipv6 = |ip| match ip {

@@ -15,7 +15,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bramble_cluster::{
-    Address, MappedGuest, MappedNetwork, MappedTask, NetworkId, NetworkMap, ServiceId, Slot, TaskId,
+    Address, MappedAttachedContainer, MappedNetwork, MappedTask, NetworkId, NetworkMap, ServiceId, Slot, TaskId,
 };
 use domain::base::iana::Rtype;
 
@@ -124,7 +124,7 @@ fn addresses(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpA
     // A service name can contain dots, so the slot follows either of the last two.
     let mut dots = name.rmatch_indices('.').take(2);
     dots.find_map(|(dot, _)| task_addresses(&name[..dot], &name[dot + 1..], network, map))
-        .or_else(|| guests(name, network, map))
+        .or_else(|| attached_containers(name, network, map))
         .or_else(|| compose_replica(name, network, map))
 }
 
@@ -148,12 +148,12 @@ pub(super) fn is_shared(
 }
 
 /// The addresses of the standalone containers with this name on a network. Several may share it.
-fn guests(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpAddr>> {
-    let is_meant = |guest: &&MappedGuest| {
-        let mut names = guest.names.get(&network).into_iter().flatten();
-        guest.is_there && names.any(|known| known.eq_ignore_ascii_case(name))
+fn attached_containers(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpAddr>> {
+    let is_meant = |attached: &&MappedAttachedContainer| {
+        let mut names = attached.names.get(&network).into_iter().flatten();
+        attached.is_there && names.any(|known| known.eq_ignore_ascii_case(name))
     };
-    let places = map.guests.values().filter(is_meant).flat_map(|guest| &guest.places);
+    let places = map.attached_containers.values().filter(is_meant).flat_map(|attached| &attached.places);
     let found: Vec<_> = places.filter(|it| it.network == network).map(|it| it.ip).collect();
     (!found.is_empty()).then_some(found)
 }
@@ -228,7 +228,7 @@ fn name_of(ip: IpAddr, kind: Rtype, networks: &[NetworkId], map: &NetworkMap) ->
     let is_its = |network: &MappedNetwork| network.subnets.iter().any(|it| it.contains(ip));
     let (id, network) = map.networks.iter().find(|(_, network)| is_its(network))?;
     // Other LAN addresses are left to the upstream resolver.
-    let nobody = (!network.driver.is_home()).then_some(Answer::Nobody);
+    let nobody = (!network.driver.is_lan()).then_some(Answer::Nobody);
     if network.is_ingress || !networks.contains(id) {
         return nobody;
     }
@@ -245,11 +245,11 @@ fn name_of(ip: IpAddr, kind: Rtype, networks: &[NetworkId], map: &NetworkMap) ->
         let service = map.endpoints.iter().find(|(_, it)| it.addresses.contains(&address));
         service.and_then(|(id, _)| map.services.get(id)).cloned()
     };
-    let guest = || {
-        let is_there = |guest: &&MappedGuest| guest.places.iter().any(|place| place.ip == ip);
-        map.guests.values().find(is_there)?.names.get(id)?.first().cloned()
+    let attached = || {
+        let is_there = |attached: &&MappedAttachedContainer| attached.places.iter().any(|place| place.ip == ip);
+        map.attached_containers.values().find(is_there)?.names.get(id)?.first().cloned()
     };
-    let Some(name) = task.or_else(service).or_else(guest) else { return nobody };
+    let Some(name) = task.or_else(service).or_else(attached) else { return nobody };
     let is_wanted = kind == Rtype::PTR || kind == Rtype::ANY;
     let record = is_wanted.then(|| Record::Name(format!("{name}.{}", network.name)));
     Some(Answer::Known(record.into_iter().collect()))

@@ -31,8 +31,8 @@ pub(super) fn is_local(question: &Question) -> bool {
 pub(super) fn in_cluster(question: &Question, map: &NetworkMap) -> Option<Vec<Record>> {
     let name = question.name.to_ascii_lowercase();
     let node = match map.ingress.as_ref().filter(|it| it.local_names.contains(&name)) {
-        Some(_) if map.shared_address.is_some() => {
-            return Some(records(question, map.shared_address));
+        Some(_) if map.floating_ip.is_some() => {
+            return Some(records(question, map.floating_ip));
         }
         Some(ingress) => {
             let proxies =

@@ -13,8 +13,8 @@ use std::{
 
 use bramble_cluster::{PublishMode, TaskId};
 use world::{
-    AT_HOME, BACK, CLIENT, INGRESS, OTHER, Placed, World, address, address6, ask, eventually,
-    home6, is_refused, serve, virtual_address, virtual_address6,
+    LAN_NETWORK, BACK, CLIENT, INGRESS, OTHER, Placed, World, address, address6, ask, eventually,
+    lan6, is_refused, serve, virtual_address, virtual_address6,
 };
 
 /// Service 1 on nodes 1 and 2, and tasks of an unrelated service.
@@ -33,10 +33,10 @@ fn answering(ask: impl Fn() -> Option<(u8, String)>) -> BTreeSet<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_published_port_answers_on_every_node_and_sees_its_client() {
     let world = World::new(3, &TASKS).await;
-    let client = world.home(CLIENT).to_string();
+    let client = world.lan(CLIENT).to_string();
     for is_udp in [false, true] {
         for board in 1..=3 {
-            let ask = || ask(world.board(CLIENT), world.home(board), 8080, is_udp);
+            let ask = || ask(world.board(CLIENT), world.lan(board), 8080, is_udp);
             eventually("both tasks respond through every node", || answering(ask) == [1, 2].into());
             let seen: BTreeSet<_> = (0..20).map(|_| ask().map(|(_, seen)| seen)).collect();
             assert_eq!(seen, [Some(client.clone())].into(), "node {board}, udp: {is_udp}");
@@ -44,17 +44,17 @@ async fn a_published_port_answers_on_every_node_and_sees_its_client() {
     }
     // Connect from the node itself, at each of its addresses, and from a container.
     for (from, ip) in [
-        (world.board(1), world.home(1)),
+        (world.board(1), world.lan(1)),
         (world.board(3), IpAddr::from([127, 0, 0, 1])),
         (world.board(1), IpAddr::from([127, 0, 0, 1])),
-        (world.board(1), world.home(2)),
-        (world.task(&TASKS[2]), world.home(1)),
-        (world.task(&TASKS[2]), world.home(2)),
+        (world.board(1), world.lan(2)),
+        (world.task(&TASKS[2]), world.lan(1)),
+        (world.task(&TASKS[2]), world.lan(2)),
     ] {
         let all = answering(|| ask(from.clone(), ip, 8080, false));
         assert_eq!(all, [1, 2].into(), "{from:?} -> {ip}");
     }
-    assert_eq!(ask(world.board(CLIENT), world.home(1), 8081, false), None);
+    assert_eq!(ask(world.board(CLIENT), world.lan(1), 8081, false), None);
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
 }
 
@@ -85,7 +85,7 @@ async fn containers_reach_their_network_and_the_outside_but_no_other_network() {
     // A LAN host cannot use a node as a router into the mesh.
     let route = ["route", "add", "10.1.0.0/24", "via"];
     let mut command = std::process::Command::new("ip");
-    command.args(route).arg(world.home(1).to_string());
+    command.args(route).arg(world.lan(1).to_string());
     let added = nlink::netlink::namespace::spawn_path(world.board(CLIENT), command);
     assert!(added.expect("ip starts").wait().expect("the command exits").success());
     assert_eq!(ask(world.board(CLIENT), ip(BACK, one), 80, false), None);
@@ -94,20 +94,20 @@ async fn containers_reach_their_network_and_the_outside_but_no_other_network() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_macvlan_container_is_a_device_on_the_lan() {
-    let tasks = [Placed { number: 5, board: 1, service: 1, network: AT_HOME }, TASKS[1]];
+    let tasks = [Placed { number: 5, board: 1, service: 1, network: LAN_NETWORK }, TASKS[1]];
     let world = World::new(2, &tasks).await;
-    let [guest, _] = &tasks;
-    let ip = address(AT_HOME, guest.number).ip;
+    let [attached, _] = &tasks;
+    let ip = address(LAN_NETWORK, attached.number).ip;
     // A LAN device, another node and its own node all reach it without NAT.
     for from in [CLIENT, 2, 1] {
-        let seen = Some((guest.number, world.home(from).to_string()));
+        let seen = Some((attached.number, world.lan(from).to_string()));
         eventually("the task responds on the LAN", || {
             ask(world.board(from), ip, 80, false) == seen
         });
         // Its outbound connections keep their source address too.
         serve(from, world.board(from));
         let seen = Some((from, ip.to_string()));
-        assert_eq!(ask(world.task(guest), world.home(from), 80, false), seen, "to {from}");
+        assert_eq!(ask(world.task(attached), world.lan(from), 80, false), seen, "to {from}");
     }
     // Its default route is the LAN router.
     let beyond = IpAddr::from([192, 0, 2, 1]);
@@ -116,11 +116,11 @@ async fn a_macvlan_container_is_a_device_on_the_lan() {
     let added = nlink::netlink::namespace::spawn_path(world.board(CLIENT), command);
     assert!(added.expect("ip starts").wait().expect("the command exits").success());
     let seen = Some((CLIENT, ip.to_string()));
-    assert_eq!(ask(world.task(guest), beyond, 80, false), seen);
+    assert_eq!(ask(world.task(attached), beyond, 80, false), seen);
     // Published ports work as usual and preserve the client address.
-    let client = world.home(CLIENT).to_string();
+    let client = world.lan(CLIENT).to_string();
     for board in [1, 2] {
-        let ask = || ask(world.board(CLIENT), world.home(board), 8080, false);
+        let ask = || ask(world.board(CLIENT), world.lan(board), 8080, false);
         eventually("both tasks respond through every node", || answering(ask) == [2, 5].into());
         assert!((0..20).all(|_| ask().is_some_and(|(_, seen)| seen == client)), "node {board}");
     }
@@ -132,7 +132,7 @@ async fn a_macvlan_container_is_a_device_on_the_lan() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unreachable_nodes_and_removed_tasks_get_no_new_connections() {
     let world = World::new(3, &TASKS).await;
-    let ask = || ask(world.board(CLIENT), world.home(3), 8080, false);
+    let ask = || ask(world.board(CLIENT), world.lan(3), 8080, false);
     eventually("both tasks respond", || answering(ask) == [1, 2].into());
     world.set_silent(&[2]);
     eventually("only the task on the reachable node responds", || answering(ask) == [1].into());
@@ -151,9 +151,9 @@ async fn unreachable_nodes_and_removed_tasks_get_no_new_connections() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_continuous_udp_flow_moves_to_a_live_backend() {
     let world = World::new(3, &TASKS).await;
-    let (home, to) = (world.board(CLIENT), (world.home(3), 8080));
+    let (lan, to) = (world.board(CLIENT), (world.lan(3), 8080));
     let open = std::thread::spawn(move || {
-        let _inside = nlink::netlink::namespace::enter_path(&home).expect("the client's network");
+        let _inside = nlink::netlink::namespace::enter_path(&lan).expect("the client's network");
         UdpSocket::bind("0.0.0.0:0").expect("a port is free")
     });
     let socket = open.join().expect("it is open");
@@ -180,7 +180,7 @@ async fn a_continuous_udp_flow_moves_to_a_live_backend() {
 #[tokio::test(flavor = "multi_thread")]
 async fn flushed_firewall_rules_are_restored() {
     let world = World::new(2, &TASKS).await;
-    let ask = || ask(world.board(CLIENT), world.home(1), 8080, false);
+    let ask = || ask(world.board(CLIENT), world.lan(1), 8080, false);
     eventually("both tasks respond", || answering(ask) == [1, 2].into());
     let rules = || world.run(1, "nft", &["--stateless", "list", "ruleset"]);
     let before = rules();
@@ -200,15 +200,15 @@ async fn flushed_firewall_rules_are_restored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_floating_ip_fails_over_when_its_holder_is_disconnected() {
     let world = World::new(3, &TASKS).await;
-    let shared = world.home(50);
+    let shared = world.lan(50);
     let ask = || ask(world.board(CLIENT), shared, 8080, false);
     world.share(shared);
     eventually("one node holds the floating IP", || world.holders().len() == 1);
     eventually("a published port responds at the floating IP", || ask().is_some());
     let [first] = world.holders()[..] else { panic!("{:?}", world.holders()) };
     let first = u8::try_from(first).expect("the number fits");
-    let to_client = world.ip(first, &["route", "get", &world.home(CLIENT).to_string()]);
-    let own = format!("src {} ", world.home(first));
+    let to_client = world.ip(first, &["route", "get", &world.lan(CLIENT).to_string()]);
+    let own = format!("src {} ", world.lan(first));
     assert!(to_client.contains(&own), "a node uses its own source address: {to_client}");
 
     world.set_silent(&[first]);
@@ -220,7 +220,7 @@ async fn the_floating_ip_fails_over_when_its_holder_is_disconnected() {
     world.set_cable(first, true).await;
     world.set_silent(&[]);
     eventually("the first node is back", || {
-        answering(|| self::ask(world.board(CLIENT), world.home(first), 8080, false))
+        answering(|| self::ask(world.board(CLIENT), world.lan(first), 8080, false))
             == [1, 2].into()
     });
     assert_eq!(world.holders(), second, "the floating IP does not fail back");
@@ -230,7 +230,7 @@ async fn the_floating_ip_fails_over_when_its_holder_is_disconnected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_floating_ip_conflict_is_reported() {
     let world = World::new(2, &[]).await;
-    let taken = world.home(CLIENT);
+    let taken = world.lan(CLIENT);
     world.share(taken);
     let link = world.ip(CLIENT, &["-o", "link", "show", "eth0"]);
     let (_, hardware) = link.split_once("link/ether ").expect("an Ethernet interface");
@@ -247,20 +247,20 @@ async fn a_floating_ip_conflict_is_reported() {
 async fn ipv6_behaves_like_ipv4() {
     let world = World::new(3, &TASKS).await;
     let [one, two, other, _] = &TASKS;
-    let client = home6(CLIENT).to_string();
+    let client = lan6(CLIENT).to_string();
     for is_udp in [false, true] {
         for board in 1..=3 {
-            let ask = || ask(world.board(CLIENT), home6(board), 8080, is_udp);
+            let ask = || ask(world.board(CLIENT), lan6(board), 8080, is_udp);
             eventually("both tasks respond through every node", || answering(ask) == [1, 2].into());
             let is_client = |(_, seen): (u8, String)| seen == client;
             assert!((0..20).all(|_| ask().is_some_and(is_client)), "node {board}");
         }
     }
     for (from, ip) in [
-        (world.board(1), home6(1)),
-        (world.board(1), home6(2)),
-        (world.task(one), home6(1)),
-        (world.task(one), home6(2)),
+        (world.board(1), lan6(1)),
+        (world.board(1), lan6(2)),
+        (world.task(one), lan6(1)),
+        (world.task(one), lan6(2)),
     ] {
         let all = answering(|| ask(from.clone(), ip, 8080, false));
         assert_eq!(all, [1, 2].into(), "{from:?} -> {ip}");
@@ -291,21 +291,21 @@ async fn a_port_answers_only_at_its_host_addresses() {
     // The client sends packets for 127.0.0.1 to the first node.
     world.ip(CLIENT, &["address", "flush", "dev", "lo"]);
     world.run(CLIENT, "sh", &["-c", "echo 1 > /proc/sys/net/ipv4/conf/eth0/route_localnet"]);
-    world.ip(CLIENT, &["route", "add", "127.0.0.1", "via", &world.home(1).to_string()]);
+    world.ip(CLIENT, &["route", "add", "127.0.0.1", "via", &world.lan(1).to_string()]);
     for (mode, tasks) in [(PublishMode::Ingress, 2), (PublishMode::Host, 1)] {
         world.change_map(|map| {
             for port in map.endpoints.values_mut().flat_map(|it| &mut it.ports) {
-                (port.mode, port.host_ips) = (mode, vec![loopback, world.home(2)]);
+                (port.mode, port.host_ips) = (mode, vec![loopback, world.lan(2)]);
             }
         });
-        eventually("other addresses close", || !answers(world.board(CLIENT), world.home(1)));
+        eventually("other addresses close", || !answers(world.board(CLIENT), world.lan(1)));
         for node in [1, 2] {
             let local = || ask(world.board(node), loopback, 8080, false);
             eventually("the loopback answers", || answering(local).len() == tasks);
         }
-        assert!(answers(world.board(CLIENT), world.home(2)));
+        assert!(answers(world.board(CLIENT), world.lan(2)));
         assert!(!answers(world.board(CLIENT), loopback));
-        for ip in [world.home(1), ingress] {
+        for ip in [world.lan(1), ingress] {
             assert!(!answers(world.task(&TASKS[2]), ip), "{ip}");
         }
     }
@@ -315,7 +315,7 @@ async fn a_port_answers_only_at_its_host_addresses() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_load_balancer_grows_to_a_thousand_replicas_and_shrinks() {
     let world = World::new(2, &TASKS).await;
-    let ask = || ask(world.board(CLIENT), world.home(1), 8080, false);
+    let ask = || ask(world.board(CLIENT), world.lan(1), 8080, false);
     eventually("both tasks respond", || answering(ask) == [1, 2].into());
     world.change_map(|map| {
         for number in 1_000_u16..1_998 {
@@ -342,7 +342,7 @@ async fn the_load_balancer_grows_to_a_thousand_replicas_and_shrinks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_namespace_that_outlives_its_link_has_no_interface() {
-    let task = Placed { number: 5, board: 1, service: 1, network: AT_HOME };
+    let task = Placed { number: 5, board: 1, service: 1, network: LAN_NETWORK };
     let world = World::new(1, &[task]).await;
     let inside =
         nlink::netlink::Connection::<nlink::Route>::new_in(world.task(&task).as_path()).unwrap();
@@ -357,11 +357,11 @@ async fn the_address_of_a_volume_tunnel_is_closed_to_the_lan_and_to_containers()
     let [open, closed] = [254, 255].map(|third| IpAddr::from([169, 254, third, 1]));
     for ip in [open, closed].map(|ip| ip.to_string()) {
         world.ip(1, &["address", "add", &ip, "dev", "eth0"]);
-        world.ip(CLIENT, &["route", "add", &ip, "via", &world.home(1).to_string()]);
+        world.ip(CLIENT, &["route", "add", &ip, "via", &world.lan(1).to_string()]);
     }
     serve(7, world.board(1));
     eventually("the rules are in place", || {
-        ask(world.board(CLIENT), world.home(1), 8080, false).is_some()
+        ask(world.board(CLIENT), world.lan(1), 8080, false).is_some()
     });
     for from in [world.board(CLIENT), world.task(&TASKS[0])] {
         eventually("another address answers", || ask(from.clone(), open, 80, false).is_some());

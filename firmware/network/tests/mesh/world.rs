@@ -12,7 +12,7 @@ use std::{
 };
 
 use bramble_cluster::{
-    Address, Attachment, ContainerId, Generation, HomePlace, MappedBoard, MappedEndpoint,
+    Address, Attachment, ContainerId, Generation, LanInterface, MappedBoard, MappedEndpoint,
     MappedNetwork, MappedTask, NetworkDriver, NetworkId, NetworkMap, NodeId, PortConfig,
     PortProtocol, PublishMode, ServiceId, Slot, Subnet, TaskId, Version,
 };
@@ -24,7 +24,7 @@ use bramble_network::{
 use nlink::netlink::namespace;
 use tokio::sync::{oneshot, watch};
 
-const HOME: Ipv4Addr = Ipv4Addr::new(10, 67, 98, 0);
+const LAN: Ipv4Addr = Ipv4Addr::new(10, 67, 98, 0);
 /// The LAN client, which is not a node.
 pub(crate) const CLIENT: u8 = 9;
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -33,7 +33,7 @@ pub(crate) const INGRESS: NetworkId = NetworkId::from_random(1);
 pub(crate) const BACK: NetworkId = NetworkId::from_random(2);
 pub(crate) const OTHER: NetworkId = NetworkId::from_random(3);
 /// A macvlan network on the LAN.
-pub(crate) const AT_HOME: NetworkId = NetworkId::from_random(4);
+pub(crate) const LAN_NETWORK: NetworkId = NetworkId::from_random(4);
 
 /// A task and its placement.
 #[derive(Debug, Clone, Copy)]
@@ -62,7 +62,7 @@ fn subnet(network: NetworkId) -> Subnet {
     let text = match network {
         INGRESS => "10.0.0.0/16",
         BACK => "10.1.0.0/24",
-        AT_HOME => "10.67.98.0/24",
+        LAN_NETWORK => "10.67.98.0/24",
         _ => "10.2.0.0/24",
     };
     text.parse().expect("a subnet")
@@ -93,7 +93,7 @@ pub(crate) fn virtual_address6() -> IpAddr {
 }
 
 /// The IPv6 LAN address of a node or the client.
-pub(crate) fn home6(number: u8) -> IpAddr {
+pub(crate) fn lan6(number: u8) -> IpAddr {
     format!("fd00:67::{number}").parse().expect("an address")
 }
 
@@ -106,11 +106,11 @@ impl World {
     /// Nodes 1 to `boards`, and their tasks. Service 1 is published on TCP and UDP port 8080.
     pub(crate) async fn new(boards: u8, tasks: &[Placed]) -> Self {
         let folder = tempfile::tempdir().expect("a directory");
-        let segment = Segment::new(&folder.path().join("net"), HOME);
+        let segment = Segment::new(&folder.path().join("net"), LAN);
         segment.create().await.expect("creating network namespaces requires root");
         for number in (1..=boards).chain([CLIENT]) {
             segment.attach(number).await.expect("the node is attached to the switch");
-            let address = format!("{}/64", home6(number));
+            let address = format!("{}/64", lan6(number));
             let mut command = std::process::Command::new("ip");
             command.args(["address", "add", &address, "dev", "eth0", "nodad"]);
             let namespace = folder.path().join("net").join(number.to_string());
@@ -138,7 +138,7 @@ impl World {
 
     /// Sets the floating IP.
     pub(crate) fn share(&self, address: IpAddr) {
-        self.map.send_modify(|map| Arc::make_mut(map).shared_address = Some(address));
+        self.map.send_modify(|map| Arc::make_mut(map).floating_ip = Some(address));
     }
 
     /// The nodes that hold the floating IP.
@@ -174,7 +174,7 @@ impl World {
                 for task in &tasks {
                     let places = LinkedContainer {
                         places: places(task),
-                        home_places: home_place(task).into_iter().collect(),
+                        lan_interfaces: lan_interface(task).into_iter().collect(),
                         ..LinkedContainer::default()
                     };
                     let path = links.link(container(task.number), places).await;
@@ -230,7 +230,7 @@ impl World {
     }
 
     /// A node's LAN address.
-    pub(crate) fn home(&self, number: u8) -> IpAddr {
+    pub(crate) fn lan(&self, number: u8) -> IpAddr {
         self.segment.address(number).into()
     }
 
@@ -276,10 +276,10 @@ fn container(number: u8) -> ContainerId {
 pub(crate) fn places(task: &Placed) -> Vec<Attachment> {
     let place = |network| {
         let (ip, subnet) = (address(network, task.number).ip, subnet(network));
-        let has_way_out = network == INGRESS && task.network != AT_HOME;
+        let has_way_out = network == INGRESS && task.network != LAN_NETWORK;
         Attachment { network, ip, subnet, has_way_out }
     };
-    let named = ![INGRESS, AT_HOME].contains(&task.network);
+    let named = ![INGRESS, LAN_NETWORK].contains(&task.network);
     let named = named.then(|| place(task.network));
     let ipv6 = (task.network == BACK).then(|| Attachment {
         ip: address6(task.number).ip,
@@ -290,14 +290,14 @@ pub(crate) fn places(task: &Placed) -> Vec<Attachment> {
 }
 
 /// A task's macvlan attachment, if any. The client acts as the LAN router.
-fn home_place(task: &Placed) -> Option<HomePlace> {
-    (task.network == AT_HOME).then(|| HomePlace {
-        network: AT_HOME,
+fn lan_interface(task: &Placed) -> Option<LanInterface> {
+    (task.network == LAN_NETWORK).then(|| LanInterface {
+        network: LAN_NETWORK,
         driver: NetworkDriver::Macvlan,
         parent: String::new(),
-        ip: address(AT_HOME, task.number).ip,
-        subnet: subnet(AT_HOME),
-        gateway: subnet(AT_HOME).address(CLIENT.into()),
+        ip: address(LAN_NETWORK, task.number).ip,
+        subnet: subnet(LAN_NETWORK),
+        gateway: subnet(LAN_NETWORK).address(CLIENT.into()),
     })
 }
 
@@ -307,13 +307,13 @@ fn map(segment: &Segment, boards: u8, tasks: &[Placed]) -> NetworkMap {
         subnets: [subnet(id)].into_iter().chain((id == BACK).then(subnet6)).collect(),
         is_ingress: id == INGRESS,
         is_encrypted: false,
-        driver: if id == AT_HOME { NetworkDriver::Macvlan } else { NetworkDriver::Mesh },
+        driver: if id == LAN_NETWORK { NetworkDriver::Macvlan } else { NetworkDriver::Mesh },
     };
     let board = |number: u8| MappedBoard {
         hostname: format!("board{number}"),
         addresses: vec![
             SocketAddr::new(segment.address(number).into(), 7420),
-            SocketAddr::new(home6(number), 7420),
+            SocketAddr::new(lan6(number), 7420),
         ],
         is_ready: true,
         former_names: Vec::new(),
@@ -343,7 +343,7 @@ fn map(segment: &Segment, boards: u8, tasks: &[Placed]) -> NetworkMap {
         addresses: places(task)
             .iter()
             .map(|it| Address { network: it.network, ip: it.ip })
-            .chain(home_place(task).map(|it| Address { network: it.network, ip: it.ip }))
+            .chain(lan_interface(task).map(|it| Address { network: it.network, ip: it.ip }))
             .collect(),
         is_serving: true,
         hostname: String::new(),
@@ -352,7 +352,7 @@ fn map(segment: &Segment, boards: u8, tasks: &[Placed]) -> NetworkMap {
         generation: Generation { term: 1, version: Version(1) },
         boards: (1..=boards).map(|number| (node(number), board(number))).collect(),
         tasks: tasks.iter().map(|it| (TaskId::from_random(it.number.into()), task(it))).collect(),
-        networks: [INGRESS, BACK, OTHER, AT_HOME].map(|id| (id, network(id))).into(),
+        networks: [INGRESS, BACK, OTHER, LAN_NETWORK].map(|id| (id, network(id))).into(),
         endpoints: BTreeMap::from([(service(1), endpoint)]),
         ..NetworkMap::default()
     }

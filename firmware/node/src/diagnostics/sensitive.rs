@@ -90,9 +90,9 @@ impl Sensitive {
         state.registry_logins().values().for_each(|login| self.add_login(&login.credentials));
         let tasks = state.tasks().values().filter(|task| task.service != PROXY_SERVICE);
         tasks.for_each(|task| self.add_task(&task.spec));
-        for document in state.documents().values() {
-            self.add_labels(&document.spec.labels);
-            self.add(&String::from_utf8_lossy(&document.spec.content));
+        for object in state.secrets_and_configs().values() {
+            self.add_labels(&object.spec.labels);
+            self.add(&String::from_utf8_lossy(&object.spec.content));
         }
         state.networks().values().for_each(|network| self.add_labels(&network.spec.labels));
     }

@@ -25,7 +25,7 @@ pub async fn watch(agent: CurrentAgent, peering: Peering, warnings: HealthWarnin
 }
 
 fn clash(network: &MappedNetwork, local: &[Subnet]) -> Option<String> {
-    if network.driver.is_home() {
+    if network.driver.is_lan() {
         return None;
     }
     let (subnet, other) = network

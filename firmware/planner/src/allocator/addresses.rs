@@ -7,7 +7,7 @@ use std::{
 };
 
 use bramble_cluster::{
-    Address, Attachment, ClusterState, ContainerNetwork, Guest, HomePlace, Network, Subnet, Task,
+    Address, Attachment, ClusterState, ContainerNetwork, AttachedContainer, LanInterface, Network, Subnet, Task,
     TaskId, TaskSpec, limits,
 };
 
@@ -129,8 +129,8 @@ impl<'a> Addresses<'a> {
         let range = network.asked(subnet).and_then(|asked| asked.range).unwrap_or(subnet);
         let last = subnet.address(subnet.size() - 1);
         // On the LAN, the nodes' own addresses are taken too.
-        let is_home = network.spec.driver.is_home();
-        let nodes = is_home.then(|| self.state.nodes().values()).into_iter().flatten();
+        let is_lan = network.spec.driver.is_lan();
+        let nodes = is_lan.then(|| self.state.nodes().values()).into_iter().flatten();
         let boards = nodes.flat_map(|node| &node.description.addresses).map(SocketAddr::ip);
         let boards: BTreeSet<IpAddr> = boards.collect();
         let first = if network.spec.is_ingress { places_of_boards(subnet) + 1 } else { 1 };
@@ -161,7 +161,7 @@ impl<'a> Addresses<'a> {
         };
         // For IPv6, the lowest addresses suffice and are short.
         let size = if subnet.is_ipv4() { range.size() } else { range.size().min(LOOKS) };
-        let start = seed.start(size, !is_home && !network.spec.is_ingress);
+        let start = seed.start(size, !is_lan && !network.spec.is_ingress);
         let places = (0..size.min(LOOKS)).map(|step| (start + step) % size);
         let ips = places.filter_map(|place| range.address(place));
         let all = ips.map(|ip| Address { network: network.id, ip });
@@ -195,22 +195,22 @@ fn has_named_way_out(state: &ClusterState, task: &Task) -> bool {
     let mut networks = task.addresses.iter().filter_map(|it| state.networks().get(&it.network));
     networks.any(|network| {
         let spec = &network.spec;
-        !spec.is_ingress && !spec.is_internal && !spec.driver.is_home()
+        !spec.is_ingress && !spec.is_internal && !spec.driver.is_lan()
     })
 }
 
 /// A task's macvlan and ipvlan attachments.
-pub(crate) fn home_places(state: &ClusterState, task: &Task) -> Vec<HomePlace> {
+pub(crate) fn lan_interfaces(state: &ClusterState, task: &Task) -> Vec<LanInterface> {
     let mut needs_way_out = !has_named_way_out(state, task);
     let mut places = Vec::new();
     for address in &task.addresses {
         let Some(network) = state.networks().get(&address.network) else { continue };
         let subnet = network.subnet_of(address.ip);
-        let Some(subnet) = subnet.filter(|_| network.spec.driver.is_home()) else { continue };
+        let Some(subnet) = subnet.filter(|_| network.spec.driver.is_lan()) else { continue };
         let gateway = network.gateway(subnet);
         let gateway = gateway.filter(|_| needs_way_out && !network.spec.is_internal);
         needs_way_out &= gateway.is_none();
-        places.push(HomePlace {
+        places.push(LanInterface {
             network: network.id,
             driver: network.spec.driver,
             parent: network.spec.options.get(PARENT_OPTION).cloned().unwrap_or_default(),
@@ -223,13 +223,13 @@ pub(crate) fn home_places(state: &ClusterState, task: &Task) -> Vec<HomePlace> {
 }
 
 /// A standalone container's network attachments.
-pub(crate) fn guest_places(state: &ClusterState, guest: &Guest) -> Vec<Attachment> {
+pub(crate) fn overlay_attachments(state: &ClusterState, attached: &AttachedContainer) -> Vec<Attachment> {
     let place = |address: &Address| {
         let network = state.networks().get(&address.network)?;
         let (subnet, has_way_out) = (network.subnet_of(address.ip)?, !network.spec.is_internal);
         Some(Attachment { network: network.id, ip: address.ip, subnet, has_way_out })
     };
-    guest.addresses.iter().filter_map(place).collect()
+    attached.addresses.iter().filter_map(place).collect()
 }
 
 /// A task's overlay attachments.
@@ -237,7 +237,7 @@ pub(crate) fn attachments(state: &ClusterState, task: &Task) -> Vec<Attachment> 
     let place = |address: &Address| {
         let network = state.networks().get(&address.network)?;
         let subnet = network.subnet_of(address.ip)?;
-        if network.spec.driver.is_home() {
+        if network.spec.driver.is_lan() {
             return None;
         }
         // Egress uses the ingress network, unless all the task's networks are internal or on the

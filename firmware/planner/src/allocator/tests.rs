@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    Address, Command, ContainerId, DesiredState, EndpointMode, Guest, GuestPlace,
+    Address, Command, ContainerId, DesiredState, EndpointMode, AttachedContainer, OverlayAttachment,
     NetworkAttachment, NetworkDriver, NetworkId, NetworkSpec, PortConfig, PortProtocol,
     PublishMode, Subnet, SubnetSpec, Version,
 };
@@ -201,8 +201,8 @@ fn a_lan_task_gets_an_address_in_the_range_and_the_lan_gateway() {
         options: [("parent".to_owned(), "eth0".to_owned())].into(),
         ..NetworkSpec::default()
     };
-    let home = NetworkId::from_random(100);
-    world.apply(vec![Command::CreateNetwork { id: home, spec: Box::new(spec) }]);
+    let lan = NetworkId::from_random(100);
+    world.apply(vec![Command::CreateNetwork { id: lan, spec: Box::new(spec) }]);
     create(&mut world, 1, "back", None);
     world.settle();
     world.create(on("alone", 2, &["home"]));
@@ -217,11 +217,11 @@ fn a_lan_task_gets_an_address_in_the_range_and_the_lan_gateway() {
     assert_eq!(assigned.len(), 4);
     let mut ips = BTreeSet::new();
     for task in &assigned {
-        let [place] = task.home_places.as_slice() else {
+        let [place] = task.lan_interfaces.as_slice() else {
             panic!("expected one attachment: {task:?}")
         };
         ips.insert(place.ip.to_string());
-        assert_eq!((place.network, place.parent.as_str()), (home, "eth0"));
+        assert_eq!((place.network, place.parent.as_str()), (lan, "eth0"));
         // There is exactly one default route: through the LAN gateway or an overlay network.
         let is_alone = task.service_name == "alone";
         assert_eq!(place.gateway, is_alone.then(|| [192, 168, 1, 1].into()));
@@ -232,12 +232,12 @@ fn a_lan_task_gets_an_address_in_the_range_and_the_lan_gateway() {
     // These addresses appear in DNS but not in the mesh.
     let services = world.state.services().values();
     let mut virtual_ones = services.flat_map(|service| &service.endpoint.addresses);
-    assert!(virtual_ones.all(|address| address.network != home));
+    assert!(virtual_ones.all(|address| address.network != lan));
     let map = network_map(&world.state, 1);
-    assert!(map.networks.contains_key(&home) && !map.of_mesh().networks.contains_key(&home));
+    assert!(map.networks.contains_key(&lan) && !map.of_mesh().networks.contains_key(&lan));
     let mesh = map.of_mesh();
     let mut addresses = mesh.tasks.values().flat_map(|task| &task.addresses);
-    assert!(addresses.all(|address| address.network != home));
+    assert!(addresses.all(|address| address.network != lan));
 }
 
 #[test]
@@ -272,9 +272,9 @@ fn a_network_with_ipv6_has_addresses_of_both_families() {
 /// Attaches a standalone container to network 101.
 fn invite(world: &mut World, number: u128, board: u128) {
     let names = vec![format!("own-{number}")];
-    let places = vec![GuestPlace { network: NetworkId::from_random(101), names, ips: Vec::new() }];
+    let places = vec![OverlayAttachment { network: NetworkId::from_random(101), names, ips: Vec::new() }];
     let (id, node) = (ContainerId::from_random(number), crate::world::id(board));
-    world.apply(vec![Command::PutGuest(Box::new(Guest { id, node, places, ..Guest::default() }))]);
+    world.apply(vec![Command::PutAttachedContainer(Box::new(AttachedContainer { id, node, places, ..AttachedContainer::default() }))]);
     world.settle();
 }
 
@@ -299,14 +299,14 @@ fn a_standalone_container_keeps_its_address_until_its_node_is_down_for_a_day() {
     let map = network_map(&world.state, 1);
     let ips: BTreeSet<_> = map.residents().map(|(_, address)| address).collect();
     assert_eq!(ips.len(), map.residents().count(), "no address has two owners");
-    let guest = &map.guests[&ContainerId::from_random(1)];
-    assert!(guest.is_there && guest.places.len() == 1 && guest.places[0].has_way_out);
+    let attached = &map.attached_containers[&ContainerId::from_random(1)];
+    assert!(attached.is_there && attached.places.len() == 1 && attached.places[0].has_way_out);
     world.lose(2);
     world.settle();
-    assert!(!network_map(&world.state, 1).guests[&ContainerId::from_random(1)].is_there);
+    assert!(!network_map(&world.state, 1).attached_containers[&ContainerId::from_random(1)].is_there);
     world.pass(crate::timing::ORPHAN_AFTER);
     world.settle();
-    assert_eq!(world.state.guests().keys().collect::<Vec<_>>(), [&ContainerId::from_random(2)]);
+    assert_eq!(world.state.attached_containers().keys().collect::<Vec<_>>(), [&ContainerId::from_random(2)]);
 }
 
 #[test]
@@ -316,7 +316,7 @@ fn a_full_network_is_reported_to_the_container() {
     for number in 1..=6 {
         invite(&mut world, number, 1);
     }
-    let errors: Vec<_> = world.state.guests().values().map(|guest| guest.error.as_str()).collect();
+    let errors: Vec<_> = world.state.attached_containers().values().map(|attached| attached.error.as_str()).collect();
     let full = "network shop has no free addresses in 10.9.0.0/29";
     assert_eq!(errors, ["", "", "", "", "", full], "the allocation is not repeated");
 }

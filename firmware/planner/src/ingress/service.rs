@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    ClusterState, ContainerSpec, Content, DocumentFile, DocumentKind, EndpointSpec, ImageReference,
+    ClusterState, ContainerSpec, Content, SecretOrConfigFile, SecretOrConfigKind, EndpointSpec, ImageReference,
     MappedIngress, Mount, MountKind, PortConfig, PortProtocol, Propagation, PublishMode,
     ServiceMode, ServiceSpec, TaskPrivileges, TaskSpec, UpdateConfig, Version,
     ingress::{PROXY_SECRET, PROXY_SERVICE, PROXY_TARGET_PORTS, proxy_labels, proxy_name},
@@ -59,8 +59,8 @@ pub(super) fn proxy_spec(state: &ClusterState, secret_name: &str) -> ServiceSpec
 
 fn container(image: &str, secret_name: &str) -> ContainerSpec {
     let (name, digest) = image.split_once('@').unwrap_or((image, ""));
-    let configuration = DocumentFile {
-        kind: DocumentKind::Secret,
+    let configuration = SecretOrConfigFile {
+        kind: SecretOrConfigKind::Secret,
         id: PROXY_SECRET,
         name: secret_name.to_owned(),
         revision: Version(0),
@@ -86,7 +86,7 @@ fn container(image: &str, secret_name: &str) -> ContainerSpec {
         ],
         capabilities_added: vec!["CAP_NET_BIND_SERVICE".to_owned()],
         capabilities_dropped: vec!["ALL".to_owned()],
-        documents: vec![configuration],
+        secrets_and_configs: vec![configuration],
         privileges: TaskPrivileges { has_no_new_privileges: true, ..TaskPrivileges::default() },
         ..ContainerSpec::default()
     }

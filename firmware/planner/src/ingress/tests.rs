@@ -77,7 +77,7 @@ fn the_same_proxy_tasks_run_from_the_first_route_to_the_last() {
     world.apply([photos, wiki].map(|id| Command::RemoveService { id }).into());
     converge(&mut world);
     assert!(world.state.services().keys().eq([&namesake]));
-    assert!(world.state.documents().is_empty() && mapped(&world.state).is_none());
+    assert!(world.state.secrets_and_configs().is_empty() && mapped(&world.state).is_none());
 }
 
 #[test]

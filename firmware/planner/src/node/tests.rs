@@ -44,7 +44,7 @@ fn order(number: u128, desired: DesiredState, state: TaskState) -> AssignedTask 
         is_withheld: false,
         volumes: Vec::new(),
         attachments: Vec::new(),
-        home_places: Vec::new(),
+        lan_interfaces: Vec::new(),
         registry_login: Default::default(),
         network_of: None,
         allows_slow_start: false,

@@ -1,5 +1,5 @@
 use axum::{body::Body, http::StatusCode};
-use bramble_api::fixture::{World, access};
+use bramble_api::fixture::{World, credential};
 use bramble_cluster::Timestamp;
 use bramble_control::certificate::ServerCertificate;
 use rustls::crypto::ring::default_provider;
@@ -20,9 +20,9 @@ async fn ask(server: SocketAddr, request: &str) -> String {
 #[tokio::test]
 async fn plain_http_is_accepted_only_from_the_node_itself() {
     let world = World::with_routes(1, &[crate::routes]);
-    let accesses = [access(1, "all", false), access(2, "look", true)];
-    let accesses = accesses.into_iter().map(|access| (access.id, access)).collect();
-    let map = NetworkMap { accesses, ..NetworkMap::default() };
+    let credentials = [credential(1, "all", false), credential(2, "look", true)];
+    let credentials = credentials.into_iter().map(|credential| (credential.id, credential)).collect();
+    let map = NetworkMap { credentials, ..NetworkMap::default() };
     let (_told, maps) = watch::channel(Arc::new(map));
     let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()

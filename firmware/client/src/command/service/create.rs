@@ -20,7 +20,7 @@ use crate::{
         registry::RegistryAuth,
         settings,
         values::{
-            document::{config, secret},
+            secret_or_config::{config, secret},
             environment, environment_file, host, labels,
             mount::mount,
             network,

@@ -16,7 +16,7 @@ use crate::{
         output::print,
         registry::RegistryAuth,
         values::{
-            document::{config, secret},
+            secret_or_config::{config, secret},
             environment, host, labels,
             mount::mount,
             network,

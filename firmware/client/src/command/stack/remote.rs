@@ -2,13 +2,13 @@
 
 use anyhow::{Error, Result};
 use bramble_api_types::{
-    document::{Comparison, Document, DocumentSpec},
+    secret_or_config::{Comparison, SecretOrConfig, SecretOrConfigSpec},
     image::Distribution,
     network::Network,
     service::Service,
     stack::{Accepted, DeployRequest, Layout, LayoutRequest, ObjectKind},
 };
-use bramble_cluster::DocumentKind;
+use bramble_cluster::SecretOrConfigKind;
 use bramble_compose::{
     deploy::{Cluster, SecretState},
     stack::Step,
@@ -50,7 +50,7 @@ impl Cluster for Client {
         list(self, ObjectKind::Network, label).await
     }
 
-    async fn documents(&self, kind: DocumentKind, label: &str) -> Result<Vec<Document>> {
+    async fn secrets_and_configs(&self, kind: SecretOrConfigKind, label: &str) -> Result<Vec<SecretOrConfig>> {
         list(self, kind.into(), Some(label)).await
     }
 
@@ -59,7 +59,7 @@ impl Cluster for Client {
         let _: IgnoredAny = match step {
             Step::CreateVolume { volume, .. } => post(self, &path, volume).await,
             Step::CreateNetwork(network) => post(self, &path, network).await,
-            Step::CreateDocument(_, spec) | Step::UpdateDocument { spec, .. } => {
+            Step::CreateSecretOrConfig(_, spec) | Step::UpdateSecretOrConfig { spec, .. } => {
                 post(self, &path, spec).await
             }
             Step::CreateService(spec) => post(self, &path, spec).await,
@@ -97,7 +97,7 @@ impl Cluster for Client {
         Some(self.get::<Distribution>(&path, &Query::new()).await.ok()?.descriptor.digest)
     }
 
-    async fn compare_secret(&self, secret: &DocumentSpec) -> Result<SecretState> {
+    async fn compare_secret(&self, secret: &SecretOrConfigSpec) -> Result<SecretState> {
         let path = format!("/bramble/secrets/{}/compare", escape(&secret.name));
         match post(self, &path, secret).await {
             Ok(Comparison { is_same: true }) => Ok(SecretState::Same),

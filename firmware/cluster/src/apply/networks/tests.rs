@@ -159,18 +159,18 @@ fn a_lan_range_must_exclude_node_addresses() {
     description.networks = vec![subnet("192.168.1.0/24")];
     description.addresses = vec!["192.168.1.10:7420".parse().unwrap()];
     apply_one(&mut state, 2_000, Command::DescribeNode { id: node_id(1), description }).unwrap();
-    let home = |range: Option<&str>| {
+    let lan = |range: Option<&str>| {
         let mut spec = network("home", &["192.168.1.0/24"]);
         spec.driver = NetworkDriver::Macvlan;
         spec.subnets[0].range = range.map(subnet);
         spec
     };
     for range in [None, Some("192.168.1.8/29")] {
-        let error = create(&mut state, 1, home(range)).unwrap_err().to_string();
+        let error = create(&mut state, 1, lan(range)).unwrap_err().to_string();
         assert!(error.contains("contains the address 192.168.1.10 of node "), "{error}");
         assert!(error.ends_with("DHCP pool, such as 192.168.1.192/27"), "{error}");
     }
-    create(&mut state, 1, home(Some("192.168.1.192/27"))).unwrap();
+    create(&mut state, 1, lan(Some("192.168.1.192/27"))).unwrap();
     set_subnet(&mut state, 1, "192.168.1.0/24").unwrap();
     let mesh = create(&mut state, 2, network("mesh", &["192.168.1.0/25"]));
     assert!(

@@ -1,8 +1,8 @@
 use crate::{
-    ClusterBackup, ClusterId, ClusterState, Command, DocumentKind, DocumentSpec, Labels,
+    ClusterBackup, ClusterId, ClusterState, Command, SecretOrConfigKind, SecretOrConfigSpec, Labels,
     NetworkSpec, Outcome, RestoreStep, Stack, StackRevision, Version, format, limits,
     sample::{
-        admission, apply_one, at, cluster, document_id, full_state, network_id, node_id,
+        admission, apply_one, at, cluster, secret_or_config_id, full_state, network_id, node_id,
         service_id, spec, subnet,
     },
     snapshot,
@@ -38,7 +38,7 @@ fn stage(state: &mut ClusterState, id: u64, backup: &ClusterBackup) -> RestoreSt
 fn restored(backup: &ClusterBackup) -> ClusterState {
     let mut state = blank();
     let commit = stage(&mut state, 1, backup);
-    assert!(state.services().is_empty() && state.accesses().is_empty());
+    assert!(state.services().is_empty() && state.credentials().is_empty());
     // A manager may restart from a snapshot at any point.
     let mut state = snapshot::decode(&snapshot::encode(&state)).unwrap();
     step(&mut state, 1, commit).unwrap();
@@ -49,8 +49,8 @@ fn restored(backup: &ClusterBackup) -> ClusterState {
 fn a_restore_keeps_the_objects_and_takes_neither_identity_nor_members() {
     let mut old = full_state();
     old.version = Version(9_000);
-    let secret = DocumentSpec {
-        kind: DocumentKind::Secret,
+    let secret = SecretOrConfigSpec {
+        kind: SecretOrConfigKind::Secret,
         name: "key".to_owned(),
         labels: Labels::new(),
         content: b"hunter2".to_vec().into(),
@@ -59,14 +59,14 @@ fn a_restore_keeps_the_objects_and_takes_neither_identity_nor_members() {
     apply_one(
         &mut old,
         3_500,
-        Command::CreateDocument { id: document_id(1), spec: Box::new(secret) },
+        Command::CreateSecretOrConfig { id: secret_or_config_id(1), spec: Box::new(secret) },
     )
     .unwrap();
     let bytes = format::encode(&old.backup(at(3_600)).unwrap());
     let mut new = restored(&format::decode_whole(&bytes).unwrap());
 
-    assert_eq!((new.services(), new.documents()), (old.services(), old.documents()));
-    assert_eq!((new.accesses(), &new.owner_password), (old.accesses(), &old.owner_password));
+    assert_eq!((new.services(), new.secrets_and_configs()), (old.services(), old.secrets_and_configs()));
+    assert_eq!((new.credentials(), &new.admin_password), (old.credentials(), &old.admin_password));
     assert_eq!(new.cluster().unwrap().id, ClusterId::from_random(43));
     assert_eq!(Vec::from_iter(new.nodes().keys()), [&node_id(11)]);
     assert!(new.tasks().is_empty() && new.version() > old.version());
@@ -96,7 +96,7 @@ fn a_restore_is_refused_if_it_is_incomplete_replaced_or_the_cluster_has_content(
         let error = step(&mut state, 3, refused).unwrap_err().to_string();
         assert!(error.contains("not empty (service mine)"), "{error}");
     }
-    assert_eq!((state.services().len(), state.accesses().len()), (1, 0));
+    assert_eq!((state.services().len(), state.credentials().len()), (1, 0));
     step(&mut state, 3, RestoreStep::Cancel).unwrap();
     assert!(state.restore.unwrap().parts.is_empty());
 }

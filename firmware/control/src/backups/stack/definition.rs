@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_api_types::{
     container::write_image,
-    document::Document,
+    secret_or_config::SecretOrConfig,
     network::{Network, NewNetwork},
     service::ServiceSpec,
     stack::StackSpec,
     stack_backup::{MANIFEST_FORMAT, StackContents, StackManifest},
 };
-use bramble_cluster::{self as cluster, ClusterState, Digest, DocumentKind, Labels, STACK_LABEL};
+use bramble_cluster::{self as cluster, ClusterState, Digest, SecretOrConfigKind, Labels, STACK_LABEL};
 
 use crate::lookup;
 
@@ -21,12 +21,12 @@ pub(crate) fn manifest(state: &ClusterState, stack: &str) -> StackManifest {
     let StackSpec { sources, tree, .. } = stored.unwrap_or_default();
     let mut spec = StackSpec { sources, tree, ..StackSpec::default() };
     let mut external = StackSpec::default();
-    let (mut networks, mut documents) = (BTreeSet::new(), BTreeSet::new());
+    let (mut networks, mut objects) = (BTreeSet::new(), BTreeSet::new());
     for service in state.services_of(stack) {
         let task = &service.spec.task;
         networks
             .extend(task.networks.iter().filter_map(|used| Some(state.network(&used.target)?.id)));
-        documents.extend(task.container.documents.iter().map(|file| file.id));
+        objects.extend(task.container.secrets_and_configs.iter().map(|file| file.id));
         spec.services.push(portable_service(state, &service.spec));
     }
     spec.services.sort_by(|one, other| one.name.cmp(&other.name));
@@ -38,16 +38,16 @@ pub(crate) fn manifest(state: &ClusterState, stack: &str) -> StackManifest {
             external.networks.push(portable_network(network));
         }
     }
-    for document in state.documents().values() {
-        let owner = match is_own(&document.spec.labels) {
+    for object in state.secrets_and_configs().values() {
+        let owner = match is_own(&object.spec.labels) {
             true => &mut spec,
-            false if documents.contains(&document.id) => &mut external,
+            false if objects.contains(&object.id) => &mut external,
             false => continue,
         };
-        let saved = Document::from_cluster(document).spec.with_content(&document.spec.content);
-        match document.spec.kind {
-            DocumentKind::Secret => owner.secrets.push(saved),
-            DocumentKind::Config => owner.configs.push(saved),
+        let saved = SecretOrConfig::from_cluster(object).spec.with_content(&object.spec.content);
+        match object.spec.kind {
+            SecretOrConfigKind::Secret => owner.secrets.push(saved),
+            SecretOrConfigKind::Config => owner.configs.push(saved),
         }
     }
     let services: BTreeMap<_, _> = spec

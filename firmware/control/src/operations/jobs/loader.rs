@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bramble_cluster::{
-    AssignedDocument, AssignedTask, BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, ClusterState,
-    DocumentRevision, MountKind, operation::RestorePart,
+    AssignedSecretOrConfig, AssignedTask, BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, ClusterState,
+    SecretOrConfigRevision, MountKind, operation::RestorePart,
 };
 use bramble_planner::{detached_task, operation::dump::command};
 use bramble_storage::backup::Loader;
@@ -17,7 +17,8 @@ use crate::{Control, ControlError};
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct LoaderTask {
     task: AssignedTask,
-    documents: BTreeMap<DocumentRevision, AssignedDocument>,
+    #[serde(rename = "documents")]
+    secrets_and_configs: BTreeMap<SecretOrConfigRevision, AssignedSecretOrConfig>,
     restore: String,
     probe: Option<String>,
 }
@@ -28,10 +29,10 @@ impl LoaderTask {
         let (name, slot) = part.loader.as_ref()?;
         let service = state.service_by_name(name)?;
         let command = |label| command(&part.labels, &service.spec.labels, label).map(str::to_owned);
-        let (task, documents) = detached_task(state, service, *slot);
+        let (task, secrets_and_configs) = detached_task(state, service, *slot);
         Some(Self {
             task,
-            documents,
+            secrets_and_configs,
             restore: command(BACKUP_RESTORE_LABEL)?,
             probe: command(BACKUP_COMMAND_LABEL),
         })
@@ -53,7 +54,7 @@ impl LoaderTask {
             }
         }
         let node = (control.cluster.node, &control.node.facts().description);
-        let expanded = bramble_agent::expand(task, node, &self.documents);
+        let expanded = bramble_agent::expand(task, node, &self.secrets_and_configs);
         let (spec, files) = expanded.map_err(|error| ControlError::invalid(&error))?;
         let config =
             control.images.config(image).await.map_err(|error| ControlError::internal(&error))?;

@@ -183,7 +183,7 @@ impl<'a> Root<'a> {
         let Self { facts, path, volume, members } = self;
         for member in members.iter().filter(|it| it.local.kind == PathKind::Missing) {
             let previous = facts.previous(member.service).into_iter();
-            let mut configs = previous.flat_map(|spec| &spec.task.container.documents);
+            let mut configs = previous.flat_map(|spec| &spec.task.container.secrets_and_configs);
             let path = &member.local.relative;
             if looks_like_file(path) || configs.any(|it| it.target == member.mount.target) {
                 let reason = format!(

@@ -58,9 +58,9 @@ pub(super) fn rename(saved: &mut SavedStack, old: &str, new: &str) -> Result<(),
     saved.spec.secrets.clone_from(&original.secrets);
     saved.spec.configs.clone_from(&original.configs);
     data::relocate(&mut renamer, saved)?;
-    for document in saved.spec.secrets.iter_mut().chain(&mut saved.spec.configs) {
-        document.name = renamer.name(&document.name);
-        renamer.relabel(&mut document.labels);
+    for object in saved.spec.secrets.iter_mut().chain(&mut saved.spec.configs) {
+        object.name = renamer.name(&object.name);
+        renamer.relabel(&mut object.labels);
     }
     for network in &saved.external.networks {
         renamer
@@ -192,7 +192,7 @@ impl Renamer<'_> {
         let secrets = container.secrets.iter_mut().map(|file| (&mut file.secret_name, secrets));
         let configs = container.configs.iter_mut().map(|file| (&mut file.config_name, configs));
         for (name, own) in secrets.chain(configs) {
-            if own.iter().any(|document| document.name == *name) {
+            if own.iter().any(|object| object.name == *name) {
                 *name = self.name(name);
             }
         }

@@ -77,7 +77,7 @@ pub(super) fn fallbacks(
 ) -> Vec<(Frontend, Vec<Target>)> {
     let is_proxy = map.ingress.as_ref().is_some_and(|it| it.proxy == Some(service));
     let is_needed = is_proxy && tasks.iter().all(|task| task.node != me);
-    let Some(floating_ip) = map.shared_address.filter(|_| is_needed) else { return Vec::new() };
+    let Some(floating_ip) = map.floating_ip.filter(|_| is_needed) else { return Vec::new() };
     let forward = |port: &PortConfig| {
         let ips = tasks.iter().filter_map(|task| mesh_address(map, task));
         let targets: Vec<Target> = ips.map(|ip| Target { ip, port: port.target }).collect();

@@ -4,7 +4,7 @@ mod secure;
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    Address, Attachment, ContainerId, MappedBoard, MappedEndpoint, MappedGuest, MappedNetwork,
+    Address, Attachment, ContainerId, MappedBoard, MappedEndpoint, MappedAttachedContainer, MappedNetwork,
     MappedTask, NetworkDriver, NetworkId, NetworkMap, NodeId, PortConfig, PortProtocol,
     PublishMode, ServiceId, Slot, TaskId,
 };
@@ -120,8 +120,8 @@ fn remote_standalone_containers_get_routes() {
         has_way_out: true,
     };
     let (places, names) = (vec![place], Default::default());
-    let guest = MappedGuest { node: node(3), places, names, error: String::new(), is_there: true };
-    map.guests.insert(ContainerId::from_random(9), guest);
+    let attached = MappedAttachedContainer { node: node(3), places, names, error: String::new(), is_there: true };
+    map.attached_containers.insert(ContainerId::from_random(9), attached);
     assert_eq!(plan(&map, &[]).routes.get(&[10, 0, 5, 1].into()), Some(&3));
 }
 

@@ -46,10 +46,10 @@ pub(super) fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBui
     let pair = |ip: &IpAddr| Some(SetElement::concat([ipv6(ip)?, ipv6(ip)?]));
     let key = || SetKeyType::Ipv6Addr;
     let both = SetKeyType::Concat(vec![key(), key()]);
-    let homes = plan.homes.iter().map(|ip| SetElement::ipv6(*ip));
+    let lan_addresses = plan.lan_addresses.iter().map(|ip| SetElement::ipv6(*ip));
     table
         .set("cluster6", |set| set.key_type(key()).interval().elements(subnets))
-        .set("boards6", |set| set.key_type(key()).elements(homes))
+        .set("boards6", |set| set.key_type(key()).elements(lan_addresses))
         .set("themselves6", |set| {
             set.key_type(both).elements(plan.containers.iter().filter_map(pair))
         })

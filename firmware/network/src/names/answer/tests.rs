@@ -264,27 +264,27 @@ fn unused_and_hidden_cluster_addresses_have_no_reverse_name() {
 /// The map names containers on the LAN. The router names all other devices.
 #[test]
 fn reverse_lookups_of_other_lan_devices_are_forwarded() {
-    let home = NetworkId::from_random(4);
+    let lan = NetworkId::from_random(4);
     let mut map = map();
     let network = network("home", &["192.168.1.0/24"]);
-    map.networks.insert(home, MappedNetwork { driver: NetworkDriver::Macvlan, ..network });
+    map.networks.insert(lan, MappedNetwork { driver: NetworkDriver::Macvlan, ..network });
     let (id, slot) = (TaskId::from_random(200), Slot::Replica(9));
-    map.tasks.insert(id, task(DATABASE, slot, true, &[at(home, "192.168.1.200")]));
+    map.tasks.insert(id, task(DATABASE, slot, true, &[at(lan, "192.168.1.200")]));
     let ask = |name: &str, networks: &[NetworkId]| {
         answer(&Question { name: name.to_owned(), kind: Rtype::ANY }, networks, &map)
     };
     let address = Record::Address(IpAddr::from([192, 168, 1, 200]));
-    assert_eq!(ask("database", &[home]), Answer::Known(vec![address]));
+    assert_eq!(ask("database", &[lan]), Answer::Known(vec![address]));
     let name = Record::Name(format!("database.9.{id}.home"));
-    assert_eq!(ask("200.1.168.192.in-addr.arpa", &[home]), Answer::Known(vec![name]));
-    for networks in [&[home][..], BOTH] {
+    assert_eq!(ask("200.1.168.192.in-addr.arpa", &[lan]), Answer::Known(vec![name]));
+    for networks in [&[lan][..], BOTH] {
         assert_eq!(ask("50.1.168.192.in-addr.arpa", networks), FOREIGN);
     }
 }
 
 #[test]
 fn standalone_containers_resolve_while_their_node_is_up() {
-    let guest = |number: u8, is_there| MappedGuest {
+    let attached = |number: u8, is_there| MappedAttachedContainer {
         node: NodeId::from_random(5),
         places: vec![Attachment {
             network: BACKEND,
@@ -296,9 +296,9 @@ fn standalone_containers_resolve_while_their_node_is_up() {
         error: String::new(),
         is_there,
     };
-    let guests = [guest(51, true), guest(52, true), guest(53, false)];
+    let attached_containers = [attached(51, true), attached(52, true), attached(53, false)];
     let ids = (1..).map(bramble_cluster::ContainerId::from_random);
-    let map = NetworkMap { guests: ids.zip(guests).collect(), ..map() };
+    let map = NetworkMap { attached_containers: ids.zip(attached_containers).collect(), ..map() };
     let ask = |name: &str, kind, networks: &[NetworkId]| {
         answer(&Question { name: name.to_owned(), kind }, networks, &map)
     };

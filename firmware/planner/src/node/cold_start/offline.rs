@@ -37,13 +37,13 @@ impl Offline {
     pub(super) fn new(record: &ColdStartRecord, start_at: Timestamp) -> Self {
         let mut assignment = Assignment { generation: GENERATION, ..Assignment::default() };
         let mut taken = BTreeSet::new();
-        for SavedTask { task, owner, documents } in &record.tasks {
+        for SavedTask { task, owner, secrets_and_configs } in &record.tasks {
             let network_of = record.tasks.iter().find(|it| Some(it.task.service) == *owner);
             let network_of = network_of.map(|it| it.task.id);
             if owner.is_some() == network_of.is_some() && addresses(task).all(|it| taken.insert(it))
             {
                 assignment.tasks.push(AssignedTask { network_of, ..task.clone() });
-                assignment.documents.extend(documents.clone());
+                assignment.secrets_and_configs.extend(secrets_and_configs.clone());
             }
         }
         Self { assignment: Arc::new(assignment), start_at, attempts: BTreeMap::new() }
@@ -161,5 +161,5 @@ impl Attempts {
 
 fn addresses(task: &AssignedTask) -> impl Iterator<Item = Address> {
     let overlay = task.attachments.iter().map(|it| Address { network: it.network, ip: it.ip });
-    overlay.chain(task.home_places.iter().map(|it| Address { network: it.network, ip: it.ip }))
+    overlay.chain(task.lan_interfaces.iter().map(|it| Address { network: it.network, ip: it.ip }))
 }

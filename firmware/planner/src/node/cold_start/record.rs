@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    AssignedTask, Assignment, ColdStartRecord, Content, DocumentFile, MappedBoard, NetworkMap,
+    AssignedTask, Assignment, ColdStartRecord, Content, SecretOrConfigFile, MappedBoard, NetworkMap,
     NodeId, PinnedSlot, SavedTask, TaskStatus, VolumeCopy,
 };
 
@@ -63,14 +63,14 @@ pub(super) fn covers(record: &ColdStartRecord, other: &ColdStartRecord) -> bool 
 /// `None` unless the slot has a task that may start, and all its secrets and configs have arrived.
 fn save(assignment: &Assignment, slot: &PinnedSlot) -> Option<SavedTask> {
     let task = assignment.tasks.iter().find(|it| Some(it.id) == slot.task && !it.is_withheld)?;
-    let document = |file: &DocumentFile| {
+    let object = |file: &SecretOrConfigFile| {
         let found = match task.spec.reload_signal {
-            Some(_) => assignment.documents.iter().rfind(|(source, _)| source.id == file.id),
-            None => assignment.documents.get_key_value(&file.source()),
+            Some(_) => assignment.secrets_and_configs.iter().rfind(|(source, _)| source.id == file.id),
+            None => assignment.secrets_and_configs.get_key_value(&file.source()),
         };
-        found.map(|(source, document)| (*source, document.clone()))
+        found.map(|(source, object)| (*source, object.clone()))
     };
-    let documents = task.spec.container.documents.iter().map(document).collect::<Option<_>>()?;
+    let secrets_and_configs = task.spec.container.secrets_and_configs.iter().map(object).collect::<Option<_>>()?;
     let task = AssignedTask {
         status: TaskStatus::default(),
         image_holders: Vec::new(),
@@ -79,12 +79,12 @@ fn save(assignment: &Assignment, slot: &PinnedSlot) -> Option<SavedTask> {
         network_of: None,
         ..task.clone()
     };
-    Some(SavedTask { task, owner: slot.owner, documents })
+    Some(SavedTask { task, owner: slot.owner, secrets_and_configs })
 }
 
 /// The part of a map that the tasks need. It has no credentials, and nothing that changes by itself.
 fn excerpt(map: &NetworkMap, tasks: &[SavedTask]) -> NetworkMap {
-    let mut part = NetworkMap { shared_address: map.shared_address, ..NetworkMap::default() };
+    let mut part = NetworkMap { floating_ip: map.floating_ip, ..NetworkMap::default() };
     part.ingress.clone_from(&map.ingress);
     for (id, node) in &map.boards {
         part.boards.insert(*id, MappedBoard { is_ready: false, tunnel_key: None, ..node.clone() });
@@ -95,7 +95,7 @@ fn excerpt(map: &NetworkMap, tasks: &[SavedTask]) -> NetworkMap {
         part.endpoints
             .extend(map.endpoints.get(&task.service).map(|it| (task.service, it.clone())));
         used.extend(task.attachments.iter().map(|it| it.network));
-        used.extend(task.home_places.iter().map(|it| it.network));
+        used.extend(task.lan_interfaces.iter().map(|it| it.network));
     }
     let networks = map.networks.iter().filter(|(id, it)| it.is_ingress || used.contains(*id));
     part.networks = networks.map(|(id, it)| (*id, it.clone())).collect();

@@ -24,7 +24,7 @@ pub(super) fn of(state: &ClusterState, service: &Service) -> Option<String> {
         .chain(container.mounts.iter().map(|mount| &mount.target));
     let reason = if task.network() == ContainerNetwork::Board {
         "uses the host's network"
-    } else if networks.any(|network| network.spec.driver.is_home()) {
+    } else if networks.any(|network| network.spec.driver.is_lan()) {
         "has its own address on the LAN"
     } else if state
         .network_owner(task)

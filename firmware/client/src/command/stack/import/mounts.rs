@@ -324,7 +324,7 @@ fn usages(project: &Project, Member { container, slot, .. }: &Member) -> Result<
         );
     }
     // Compose mounts secrets and configs as binds.
-    let is_document = |mount: &MountPoint| {
+    let is_secret_or_config = |mount: &MountPoint| {
         [("secrets", "/run/secrets"), ("configs", "/")].into_iter().any(|(kind, base)| {
             let mut names = items(&service[kind])
                 .filter_map(|it| it["target"].as_str().or_else(|| it["source"].as_str()));
@@ -343,7 +343,7 @@ fn usages(project: &Project, Member { container, slot, .. }: &Member) -> Result<
     for mount in container.mounts.iter().filter(|it| it.kind == "bind" || it.kind == "volume") {
         let declared =
             items(&service["volumes"]).find(|it| is_at(it, mount)).cloned().unwrap_or_default();
-        if declared.is_null() && (is_document(mount) || is_inherited(mount)) {
+        if declared.is_null() && (is_secret_or_config(mount) || is_inherited(mount)) {
             continue;
         }
         let is_bind = mount.kind == "bind";

@@ -18,7 +18,7 @@ fn routed(proxies: &[u8]) -> NetworkMap {
     let upstreams = [(APP, IpAddr::from([240, 0, 0, 1]))].into();
     let ingress = MappedIngress { proxy: Some(SERVICE), upstreams, ..MappedIngress::default() };
     map.ingress = Some(Arc::new(ingress));
-    map.shared_address = Some([192, 0, 2, 50].into());
+    map.floating_ip = Some([192, 0, 2, 50].into());
     map
 }
 

@@ -1,0 +1,120 @@
+use std::sync::Mutex;
+
+use bramble_cluster::{Applied, OverlayAttachment, MappedAttachedContainer, NetworkDriver, Subnet, Version};
+
+use super::*;
+
+const SHOP: NetworkId = NetworkId::from_random(1);
+const ME: NodeId = NodeId::from_random(1);
+
+fn run(number: u128) -> ContainerId {
+    ContainerId::from_random(number)
+}
+
+fn subnet() -> Subnet {
+    "10.0.1.0/24".parse().expect("a subnet")
+}
+
+fn attached_container(number: u128) -> AttachedContainer {
+    let place = OverlayAttachment { network: SHOP, names: vec![format!("c{number}")], ips: Vec::new() };
+    AttachedContainer { id: run(number), node: ME, places: vec![place], ..AttachedContainer::default() }
+}
+
+/// A map with one network and these containers, each with the last octet of its address.
+fn map(attached_containers: &[(u128, u8)]) -> NetworkMap {
+    let network = MappedNetwork {
+        name: "shop".to_owned(),
+        subnets: vec![subnet()],
+        is_ingress: false,
+        is_encrypted: false,
+        driver: NetworkDriver::Mesh,
+    };
+    let mapped = |(number, last): &(u128, u8)| {
+        let ip = [10, 0, 1, *last].into();
+        let place = Attachment { network: SHOP, ip, subnet: subnet(), has_way_out: true };
+        let places = if *last == 0 { Vec::new() } else { vec![place] };
+        let (names, error) = (names(&attached_container(*number)), String::new());
+        (run(*number), MappedAttachedContainer { node: ME, places, names, error, is_there: true })
+    };
+    NetworkMap {
+        generation: Generation { term: 1, version: Version(1) },
+        networks: [(SHOP, network)].into(),
+        attached_containers: attached_containers.iter().map(mapped).collect(),
+        ..NetworkMap::default()
+    }
+}
+
+#[test]
+fn only_added_and_removed_containers_are_proposed() {
+    let wanted: Wanted = [(run(1), attached_container(1)), (run(2), attached_container(2))].into();
+    let mut map = map(&[(2, 5), (3, 6), (4, 7)]);
+    map.attached_containers.get_mut(&run(4)).expect("a container").node = NodeId::from_random(9);
+    let nobody = BTreeMap::new();
+    let expected = [Command::RemoveAttachedContainer { id: run(3) }, Command::PutAttachedContainer(Box::new(attached_container(1)))];
+    assert_eq!(news(ME, &wanted, &map, &nobody), expected);
+    let refused = [(run(1), Rejection::NotAttachable { network: "shop".to_owned() })].into();
+    assert_eq!(news(ME, &wanted, &map, &refused), expected[..1], "a rejection is not retried");
+    let unheard = NetworkMap { generation: Generation::default(), ..map };
+    assert!(news(ME, &wanted, &unheard, &nobody).is_empty(), "nothing is proposed without a map");
+}
+
+#[test]
+fn a_container_adopts_an_address_reassigned_during_an_outage() {
+    let place = |last: u8| Attachment {
+        network: SHOP,
+        ip: [10, 0, 1, last].into(),
+        subnet: subnet(),
+        has_way_out: true,
+    };
+    let linked = LinkedContainer {
+        places: vec![place(5)],
+        attached_container: Some(attached_container(1)),
+        ..LinkedContainer::default()
+    };
+    let heard = |last| Heard { map: Arc::new(map(&[(1, last)])), ..Heard::default() };
+    assert_eq!(heard(5).moved(&linked), None);
+    assert_eq!(heard(0).moved(&linked), None, "nothing is decided yet");
+    assert_eq!(heard(9).moved(&linked).map(|it| it.places), Some(vec![place(9)]));
+}
+
+/// A stub cluster that accepts or rejects containers immediately.
+async fn with_cluster(attached_containers: &Arc<AttachedContainers>, refuses: bool) -> tokio::task::JoinHandle<Infallible> {
+    let (sender, maps) = watch::channel(Arc::new(map(&[])));
+    let sender = Arc::new(Mutex::new(sender));
+    let propose: Propose = Arc::new(move |commands| {
+        let sender = Arc::clone(&sender);
+        Box::pin(async move {
+            let outcome = match refuses {
+                true => Err(Rejection::NotAttachable { network: "shop".to_owned() }),
+                false => {
+                    let known = |command: &Command| match command {
+                        Command::PutAttachedContainer(attached_container) => Some((attached.id.bits(), 7)),
+                        _ => None,
+                    };
+                    let known: Vec<_> = commands.iter().filter_map(known).collect();
+                    sender.lock().expect("a map").send_replace(Arc::new(map(&known)));
+                    Ok(Applied::Done)
+                }
+            };
+            Ok(vec![outcome; commands.len()])
+        })
+    });
+    let attached_containers = Arc::clone(attached_containers);
+    tokio::spawn(async move { attached_containers.keep(ME, maps, propose).await })
+}
+
+#[tokio::test]
+async fn a_container_gets_its_addresses_or_the_rejection() {
+    let attached_containers = Arc::new(AttachedContainers::new());
+    attached_containers.take_over(Wanted::new());
+    let cluster = with_cluster(&attached_containers, false).await;
+    let places = attached_containers.enter(attached_container(1)).await.expect("it is accepted");
+    assert_eq!(places[0].ip.to_string(), "10.0.1.7");
+    assert!(attached_containers.network("shop").await.is_some() && attached_containers.known("other").is_none());
+    cluster.abort();
+    let attached_containers = Arc::new(AttachedContainers::new());
+    attached_containers.take_over(Wanted::new());
+    let _cluster = with_cluster(&attached_containers, true).await;
+    let refused = attached_containers.enter(attached_container(1)).await.expect_err("it is not attachable");
+    assert!(refused.to_string().contains("not manually attachable"), "{refused}");
+}

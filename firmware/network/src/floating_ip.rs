@@ -1,0 +1,268 @@
+//! The floating IP: a LAN address that one node holds at a time, so that a router can forward ports
+//! to it.
+//!
+//! # Terms
+//! - **shared address**: the floating IP. The administrator chooses it, and it is not any node's
+//!   own address.
+//! - **holder**: the node that currently has it. **claim**: one node's election state machine.
+//! - **stranger**: a device outside the cluster that uses the address.
+
+mod claim;
+
+use std::{
+    convert::Infallible,
+    io,
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bramble_cluster::{Generation, MappedBoard, NetworkMap, NodeId, Subnet, chain};
+use tokio::{
+    sync::watch,
+    time::{sleep, sleep_until},
+};
+
+use self::claim::{Claim, Company, Order};
+use crate::{
+    KernelError,
+    arp::Arp,
+    linked::ipv4,
+    publish::publish,
+    uplink::{
+        Events, UplinkError,
+        kernel::{Kernel, Link},
+        socket::ArpSocket,
+        subscribe,
+    },
+};
+
+/// Retry delay after a kernel error.
+const RETRY: Duration = Duration::from_secs(2);
+
+/// Why this node cannot hold the floating IP.
+#[derive(Debug, thiserror::Error)]
+enum ShareError {
+    #[error(transparent)]
+    Kernel(#[from] KernelError),
+    #[error("cannot monitor the network interfaces")]
+    Events(#[from] UplinkError),
+    #[error("cannot open the ARP socket of {interface}")]
+    Socket {
+        interface: String,
+        #[source]
+        source: io::Error,
+    },
+}
+
+/// This node's interface and address on the floating IP's subnet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Place {
+    link: Link,
+    subnet: Subnet,
+    own: Ipv4Addr,
+}
+
+/// Takes part in electing the floating IP's holder. `problem` receives any reason that the address
+/// is unavailable.
+pub async fn share_address(
+    me: NodeId,
+    mut map: watch::Receiver<Arc<NetworkMap>>,
+    problem: watch::Sender<Option<String>>,
+) -> Infallible {
+    // Leave the kernel alone until the first map arrives, so that the address stays reachable.
+    if map.wait_for(|map| map.generation != Generation::default()).await.is_err() {
+        std::future::pending::<()>().await;
+    }
+    loop {
+        let done = match current(&mut map) {
+            Some(_) => follow(me, &mut map, &problem).await,
+            None => remove().await.map_err(ShareError::from),
+        };
+        if let Err(error) = done {
+            publish(
+                &problem,
+                Some(format!("the floating IP is unavailable on this node: {}", chain(&error))),
+            );
+            sleep(RETRY).await;
+            continue;
+        }
+        publish(&problem, None);
+        if map.wait_for(|map| wanted(map).is_some()).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+/// Removes the floating IP from this node, if present.
+///
+/// # Errors
+/// Fails if the kernel rejects the removal.
+pub(crate) async fn remove() -> Result<(), KernelError> {
+    Kernel::open()?.keep_shared(None).await
+}
+
+fn wanted(map: &NetworkMap) -> Option<Ipv4Addr> {
+    map.floating_ip.and_then(ipv4)
+}
+
+fn current(map: &mut watch::Receiver<Arc<NetworkMap>>) -> Option<Ipv4Addr> {
+    wanted(&map.borrow_and_update())
+}
+
+/// Follows map and interface changes while a floating IP is configured.
+async fn follow(
+    me: NodeId,
+    map: &mut watch::Receiver<Arc<NetworkMap>>,
+    problem: &watch::Sender<Option<String>>,
+) -> Result<(), ShareError> {
+    let kernel = Kernel::open()?;
+    let mut events = subscribe().await?;
+    while let Some(address) = current(map) {
+        let place = find(&kernel, address).await?.filter(|place| place.own != address);
+        // Keep the address only on the matching interface.
+        kernel.keep_shared(place.as_ref().map(|place| (place.link.index, address))).await?;
+        if let Some(place) = place {
+            Member { me, address, place, kernel: &kernel, problem }.run(map, &mut events).await?;
+            continue;
+        }
+        publish(problem, None);
+        tokio::select! {
+            changed = map.changed() => if changed.is_err() {
+                std::future::pending::<()>().await;
+            },
+            event = events.recv() => event?,
+        }
+    }
+    Ok(kernel.keep_shared(None).await?)
+}
+
+/// The first interface with a carrier on the address's subnet.
+async fn find(kernel: &Kernel, address: Ipv4Addr) -> Result<Option<Place>, KernelError> {
+    for link in kernel.links().await? {
+        if link.hardware.is_none() || !link.has_carrier || link.master.is_some() {
+            continue;
+        }
+        for (own, prefix) in kernel.addresses(link.index).await? {
+            let (IpAddr::V4(own), subnet) = (own, Subnet::new(own, prefix)) else { continue };
+            if prefix < 32 && subnet.contains(address.into()) {
+                return Ok(Some(Place { link, subnet, own }));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// The other nodes that can hold the address.
+fn company(map: &NetworkMap, me: NodeId, subnet: Subnet) -> Company {
+    let addresses = |board: &MappedBoard| {
+        let ips = board.addresses.iter().map(|address| address.ip());
+        ips.filter(|ip| subnet.contains(*ip)).filter_map(ipv4).collect::<Vec<_>>()
+    };
+    let place = |id: &NodeId| (map.boards.get(id).map_or(u16::MAX, |board| board.number), *id);
+    let others = map.boards.iter().filter(|(id, _)| **id != me);
+    let is_before = |(id, board): &(&NodeId, &MappedBoard)| {
+        board.is_ready && place(id) < place(&me) && !addresses(board).is_empty()
+    };
+    Company {
+        before: u32::try_from(others.clone().filter(is_before).count()).unwrap_or(u32::MAX),
+        addresses: others.flat_map(|(_, board)| addresses(board)).collect(),
+    }
+}
+
+/// This node as a candidate on one interface.
+struct Member<'a> {
+    me: NodeId,
+    address: Ipv4Addr,
+    place: Place,
+    kernel: &'a Kernel,
+    problem: &'a watch::Sender<Option<String>>,
+}
+
+impl Member<'_> {
+    /// Runs the election until the address or the interface changes.
+    async fn run(
+        &self,
+        map: &mut watch::Receiver<Arc<NetworkMap>>,
+        events: &mut Events,
+    ) -> Result<(), ShareError> {
+        let Link { index, name, .. } = &self.place.link;
+        let failed = |source| ShareError::Socket { interface: name.clone(), source };
+        let socket = ArpSocket::open(*index).map_err(failed)?;
+        let is_held = self.kernel.has_shared(*index, self.address).await?;
+        // Ignore packets from this node's other interfaces on the same segment.
+        let links = self.kernel.links().await?;
+        let own: Vec<_> = links.iter().filter_map(|link| link.hardware).collect();
+        let hardware = self.place.link.hardware.unwrap_or_default();
+        let mut claim = Claim::new(self.address, hardware, is_held, Instant::now());
+        claim.set_company(company(&map.borrow(), self.me, self.place.subnet));
+        loop {
+            let due = claim.wake_at().unwrap_or_else(Instant::now);
+            tokio::select! {
+                // Handle received replies before timers, however late this task runs.
+                biased;
+                bytes = socket.receive() => {
+                    let arp = bytes.ok().and_then(|bytes| Arp::decode(&bytes));
+                    if let Some(arp) = arp.filter(|arp| !own.contains(&arp.sender)) {
+                        let orders = claim.hear(&arp, Instant::now());
+                        self.obey(&socket, orders).await?;
+                    }
+                }
+                event = events.recv() => {
+                    event?;
+                    if find(self.kernel, self.address).await?.as_ref() != Some(&self.place) {
+                        return Ok(());
+                    }
+                }
+                changed = map.changed() => {
+                    if changed.is_err() {
+                        std::future::pending::<()>().await;
+                    }
+                    let map = Arc::clone(&map.borrow_and_update());
+                    if wanted(&map) != Some(self.address) {
+                        return Ok(());
+                    }
+                    claim.set_company(company(&map, self.me, self.place.subnet));
+                }
+                () = sleep_until(due.into()) => {
+                    let orders = claim.tick(Instant::now());
+                    self.obey(&socket, orders).await?;
+                }
+            }
+            self.report(&claim);
+        }
+    }
+
+    async fn obey(&self, socket: &ArpSocket, orders: Vec<Order>) -> Result<(), ShareError> {
+        let (index, interface, address) =
+            (self.place.link.index, &self.place.link.name, self.address);
+        for order in orders {
+            match order {
+                // A failed send is treated as packet loss.
+                Order::Send { to, arp } => drop(socket.send_to(to, &arp.encode())),
+                Order::Take => {
+                    self.kernel.keep_shared(None).await?;
+                    self.kernel.add_shared(index, address).await?;
+                    tracing::info!(%address, %interface, "this node now holds the floating IP");
+                }
+                Order::GiveUp => {
+                    self.kernel.keep_shared(None).await?;
+                    tracing::info!(%address, %interface, "another node holds the floating IP");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn report(&self, claim: &Claim) {
+        let text = claim.stranger().map(|[a, b, c, d, e, f]| {
+            format!(
+                "the floating IP {} is already used by \
+                 {a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}:{f:02x}: change that device's address, \
+                 or choose another floating IP",
+                self.address
+            )
+        });
+        publish(self.problem, text);
+    }
+}

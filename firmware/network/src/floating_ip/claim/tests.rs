@@ -1,0 +1,238 @@
+use std::{
+    collections::{BTreeMap, VecDeque},
+    net::Ipv4Addr,
+    time::{Duration, Instant},
+};
+
+use proptest::prelude::{ProptestConfig, Strategy, prop, prop_assert_eq, prop_oneof, proptest};
+
+use super::{Claim, Company, Order};
+use crate::{arp::Arp, dhcp::message::HardwareAddress};
+
+const SHARED: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 50);
+const BOARDS: u8 = 5;
+/// The failover time target.
+const SOON: Duration = Duration::from_secs(1);
+
+/// A simulated device that answers ARP for its addresses.
+struct Machine {
+    hardware: HardwareAddress,
+    ip: Ipv4Addr,
+    /// Devices on the same segment can reach each other.
+    segment: u8,
+    is_on: bool,
+    has_shared: bool,
+    /// `None` for a foreign device.
+    claim: Option<Claim>,
+}
+
+struct Lan {
+    machines: Vec<Machine>,
+    now: Instant,
+}
+
+fn ip(number: u8) -> Ipv4Addr {
+    Ipv4Addr::new(192, 168, 1, number)
+}
+
+/// MAC addresses descend as node numbers ascend, so that the two orders differ.
+fn hardware(number: u8) -> HardwareAddress {
+    [2, 0, 0, 0, 0, 200 - number]
+}
+
+fn claim(number: u8, is_held: bool, now: Instant) -> Claim {
+    let mut claim = Claim::new(SHARED, hardware(number), is_held, now);
+    let addresses = (1..=BOARDS).filter(|other| *other != number).map(ip).collect();
+    claim.set_company(Company { before: u32::from(number) - 1, addresses });
+    claim
+}
+
+impl Lan {
+    fn new() -> Self {
+        let now = Instant::now();
+        let machine = |number: u8| Machine {
+            hardware: hardware(number),
+            ip: ip(number),
+            segment: 0,
+            is_on: true,
+            has_shared: false,
+            claim: Some(claim(number, false, now)),
+        };
+        Self { machines: (1..=BOARDS).map(machine).collect(), now }
+    }
+
+    /// Adds a foreign device that uses the address.
+    fn add_stranger(&mut self, hardware: HardwareAddress) {
+        let (ip, claim) = (SHARED, None);
+        let stranger = Machine { hardware, ip, segment: 0, is_on: true, has_shared: true, claim };
+        self.machines.push(stranger);
+    }
+
+    fn board(&mut self, number: u8) -> &mut Machine {
+        &mut self.machines[usize::from(number) - 1]
+    }
+
+    fn obey(&mut self, index: usize, orders: Vec<Order>) {
+        let mut wire: VecDeque<(usize, Order)> = orders.into_iter().map(|it| (index, it)).collect();
+        let mut messages = 0;
+        while let Some((from, order)) = wire.pop_front() {
+            messages += 1;
+            assert!(messages < 10_000, "the nodes never stop sending");
+            let (to, arp) = match order {
+                Order::Take => {
+                    self.machines[from].has_shared = true;
+                    continue;
+                }
+                Order::GiveUp => {
+                    self.machines[from].has_shared = false;
+                    continue;
+                }
+                Order::Send { to, arp } => (to, arp),
+            };
+            let segment = self.machines[from].segment;
+            for (other, machine) in self.machines.iter_mut().enumerate() {
+                let is_meant = to.is_none_or(|to| to == machine.hardware);
+                if other == from || !machine.is_on || machine.segment != segment || !is_meant {
+                    continue;
+                }
+                let asked = arp.target_address;
+                let is_its = asked == machine.ip || (machine.has_shared && asked == SHARED);
+                if arp.is_request && is_its {
+                    let reply = Arp {
+                        is_request: false,
+                        sender: machine.hardware,
+                        sender_address: asked,
+                        target_address: arp.sender_address,
+                    };
+                    wire.push_back((other, Order::Send { to: Some(arp.sender), arp: reply }));
+                }
+                if let Some(claim) = &mut machine.claim {
+                    wire.extend(claim.hear(&arp, self.now).into_iter().map(|it| (other, it)));
+                }
+            }
+        }
+    }
+
+    fn pass(&mut self, time: Duration) {
+        let until = self.now + time;
+        while self.now < until {
+            self.now += Duration::from_millis(5);
+            for index in 0..self.machines.len() {
+                let machine = &mut self.machines[index];
+                if let Some(claim) = machine.claim.as_mut().filter(|_| machine.is_on) {
+                    let orders = claim.tick(self.now);
+                    self.obey(index, orders);
+                }
+            }
+        }
+    }
+
+    /// The holders on each segment that has a running device.
+    fn holders(&self) -> BTreeMap<u8, Vec<Ipv4Addr>> {
+        let mut holders: BTreeMap<u8, Vec<Ipv4Addr>> = BTreeMap::new();
+        for machine in self.machines.iter().filter(|machine| machine.is_on) {
+            let there = holders.entry(machine.segment).or_default();
+            there.extend(machine.has_shared.then_some(machine.ip));
+        }
+        holders
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Event {
+    Off(u8),
+    On(u8),
+    NewDaemon(u8),
+    Move(u8, u8),
+}
+
+fn event() -> impl Strategy<Value = Event> {
+    let board = 1..=BOARDS;
+    prop_oneof![
+        board.clone().prop_map(Event::Off),
+        board.clone().prop_map(Event::On),
+        board.clone().prop_map(Event::NewDaemon),
+        (board, 0_u8..3).prop_map(|(board, segment)| Event::Move(board, segment)),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
+
+    #[test]
+    fn each_partition_has_one_holder_within_a_second(
+        rounds in prop::collection::vec(prop::collection::vec((event(), 0_u64..300), 1..6), 1..8),
+    ) {
+        let mut lan = Lan::new();
+        lan.pass(SOON);
+        for events in rounds {
+            for (event, pause) in events {
+                let now = lan.now;
+                match event {
+                    Event::Off(number) => lan.board(number).is_on = false,
+                    Event::On(number) => {
+                        let board = lan.board(number);
+                        if !board.is_on {
+                            board.is_on = true;
+                            board.has_shared = false;
+                            board.claim = Some(claim(number, false, now));
+                        }
+                    }
+                    Event::NewDaemon(number) => {
+                        let board = lan.board(number);
+                        board.claim = Some(claim(number, board.has_shared, now));
+                    }
+                    Event::Move(number, segment) => lan.board(number).segment = segment,
+                }
+                lan.pass(Duration::from_millis(pause));
+            }
+            lan.pass(SOON);
+            for (segment, holders) in lan.holders() {
+                prop_assert_eq!(holders.len(), 1, "segment {}: {:?}", segment, holders);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_returning_node_does_not_reclaim_the_address() {
+    let mut lan = Lan::new();
+    lan.pass(SOON);
+    assert_eq!(lan.holders()[&0], [ip(1)], "the first node takes the address");
+    lan.board(1).is_on = false;
+    lan.pass(SOON);
+    assert_eq!(lan.holders()[&0], [ip(2)], "the next node takes the address");
+    let board = lan.board(1);
+    (board.is_on, board.has_shared) = (true, false);
+    let now = lan.now;
+    lan.board(1).claim = Some(claim(1, false, now));
+    lan.pass(SOON * 3);
+    assert_eq!(lan.holders()[&0], [ip(2)]);
+}
+
+#[test]
+fn a_foreign_holder_keeps_the_address_and_is_reported_until_it_leaves() {
+    // Test a MAC address below the nodes' and one above.
+    for first in [0, 0xfe] {
+        let (mut lan, stranger) = (Lan::new(), [first, 0, 0, 0, 0, 9]);
+        lan.pass(SOON);
+        assert!(lan.machines.iter().all(|it| it.claim.as_ref().unwrap().stranger().is_none()));
+        lan.add_stranger(stranger);
+        for _ in 0..40 {
+            // The device sends occasional unrelated requests.
+            let arp = Arp { target_address: ip(77), ..Arp::announcement(stranger, SHARED) };
+            lan.obey(BOARDS.into(), vec![Order::Send { to: None, arp }]);
+            lan.pass(Duration::from_millis(100));
+        }
+        assert_eq!(lan.holders()[&0], [SHARED], "only the foreign device has the address");
+        let reported = |lan: &Lan, expected| {
+            let claims = lan.machines.iter().filter_map(|machine| machine.claim.as_ref());
+            claims.map(Claim::stranger).all(|it| it == expected)
+        };
+        assert!(reported(&lan, Some(stranger)));
+        lan.machines[usize::from(BOARDS)].is_on = false;
+        lan.pass(SOON * 3);
+        assert_eq!(lan.holders()[&0].len(), 1, "a node holds the address again");
+        assert!(reported(&lan, None));
+    }
+}

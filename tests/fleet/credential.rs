@@ -1,0 +1,231 @@
+//! Remote access is limited to clients with credentials.
+
+use std::{
+    fs,
+    io::Write,
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+};
+
+use bramble_tests::figures;
+
+use crate::{
+    computer::{Computer, ip},
+    lab::{Lab, both},
+};
+
+fn openssl(arguments: &[&str]) {
+    let output = Command::new("openssl").args(arguments).output().expect("openssl is installed");
+    assert!(output.status.success(), "openssl {arguments:?}: {}", both(&output));
+}
+
+/// Extracts a node's certificate and key from its disk.
+fn stolen_from(lab: &Lab, board: u8, folder: &Path) -> (PathBuf, PathBuf) {
+    let peering = lab.folder().join(board.to_string()).join("data/peering");
+    let membership = fs::read(peering.join("membership")).expect("the node is a member");
+    // Two DER sequences with two-byte lengths: the CA certificate, then the node's.
+    let start = |from: usize| {
+        let begins = membership[from..].windows(2).position(|bytes| bytes == [0x30, 0x82]);
+        from + begins.expect("a certificate")
+    };
+    let end = |at: usize| {
+        at + 4 + usize::from(membership[at + 2]) * 256 + usize::from(membership[at + 3])
+    };
+    let own = start(end(start(0)));
+    let identity = fs::read(peering.join("identity")).expect("the node has an identity");
+    let marked = identity.windows(4).position(|bytes| bytes == [0x04, 0x22, 0x04, 0x20]);
+    let secret = marked.expect("an Ed25519 key") + 4;
+    // PKCS #8 version 1, which every tool can read.
+    let begins = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
+    let key = [&begins, &identity[secret..secret + 32]].concat();
+    let (certificate_path, key_path) = (folder.join("node.pem"), folder.join("node-key.pem"));
+    let raw = folder.join("raw");
+    let convert = |kind: &str, bytes: &[u8], to: &Path| {
+        fs::write(&raw, bytes).expect("it is written");
+        let (from, to) = (raw.to_str().expect("a path"), to.to_str().expect("a path"));
+        openssl(&[kind, "-inform", "DER", "-in", from, "-out", to]);
+    };
+    convert("x509", &membership[own..end(own)], &certificate_path);
+    convert("pkey", &key, &key_path);
+    (certificate_path, key_path)
+}
+
+/// A client process that follows a stream.
+struct Stream(Child);
+
+impl Stream {
+    fn start(mut command: Command) -> Self {
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+        Self(command.spawn().expect("the docker client is installed"))
+    }
+
+    fn has_ended(&mut self) -> bool {
+        self.0.try_wait().expect("a child process").is_some()
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Checks that `bramble top` draws until a key quits it, and lists the nodes if it has no terminal.
+fn looks_on(lab: &Lab, computer: &Computer) {
+    let (program, bundle) = (crate::lab::binary(), computer.bundle("laptop"));
+    let credential = format!("--host tcp://10.67.0.3:2376 --cert-path {}", bundle.display());
+    let top = format!("{} {credential} top", program.display());
+    let printed = computer.command("sh").args(["-c", &top]).output().expect("sh starts");
+    assert!(both(&printed).starts_with("NODE") && both(&printed).contains("board4"));
+    let mut terminal = computer.command("script");
+    terminal.args(["-qec", &format!("stty rows 30 cols 100; {top}"), "/dev/null"]);
+    terminal.env("TERM", "xterm").stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut looking = terminal.spawn().expect("these tests need `script`");
+    lab.wait("a key press quits it", || {
+        let typed = looking.stdin.as_mut().expect("a pipe").write_all(b"q");
+        typed.is_err() || looking.try_wait().expect("a child").is_some()
+    });
+    let shown = looking.wait_with_output().expect("it has exited");
+    let text = String::from_utf8_lossy(&shown.stdout);
+    assert!(shown.status.success() && text.contains("board4") && text.contains("web"), "{text}");
+}
+
+#[test]
+fn the_cli_explains_read_only_and_revoked_credentials() {
+    let lab = Lab::with_whoami(1);
+    let computer = Computer::beside(&lab);
+    computer.gets(&lab, "guest", &["--read-only"]);
+    lab.wait("the node accepts the credential", || computer.gets_in(1, "guest"));
+    let run = |arguments: &[&str]| {
+        let mut bramble = computer.command(crate::lab::binary().to_str().expect("a path"));
+        bramble.args(["--host", "tcp://10.67.0.1", "--cert-path"]).arg(computer.bundle("guest"));
+        both(&bramble.args(arguments).output().expect("bramble starts"))
+    };
+    let output = run(&["cluster", "join-token", "worker"]);
+    assert!(output.contains("this client credential is read-only"), "{output}");
+    let output = run(&["cluster", "update"]);
+    assert!(output.starts_with("Nothing was changed"), "{output}");
+
+    lab.bramble(&["cluster", "access", "rm", "guest"]);
+    lab.wait("the node rejects the credential", || !computer.gets_in(1, "guest"));
+    let output = run(&["node", "ls"]);
+    assert!(output.starts_with("bramble: this client credential was revoked"), "{output}");
+}
+
+/// Four nodes: three managers, and a worker that holds no log.
+#[test]
+fn client_credentials_work_until_they_are_revoked() {
+    let lab = Lab::with_whoami(4);
+    let computer = Computer::beside(&lab);
+    let said = computer.gets(&lab, "laptop", &[]);
+    assert!(said.contains("docker context create laptop --docker \"host=tcp://10.67.0."), "{said}");
+    lab.wait("the node accepts the client", || computer.gets_in(1, "laptop"));
+    computer.follow(&said, "docker context create");
+    computer.follow(&said, "docker context use");
+    assert!(computer.follow(&said, "docker node ls").contains("board3"));
+    for board in 1..=4 {
+        lab.wait("the node accepts the client", || computer.gets_in(board, "laptop"));
+        let listed = computer.try_docker(board, "laptop", &["node", "ls"]);
+        assert!(listed.status.success() && both(&listed).contains("board3"), "{}", both(&listed));
+    }
+    ip(&lab.folder().join("net/4"), &["address", "add", "10.67.0.77/24", "dev", "eth0"]);
+    lab.wait("the node is reachable at its new address", || {
+        computer.try_docker(77, "laptop", &["node", "ls"]).status.success()
+    });
+    let create = ["service", "create", "--name", "web", "--network", "host", "whoami"];
+    let created = computer.try_docker(2, "laptop", &create);
+    assert!(created.status.success(), "{}", both(&created));
+    lab.wait("its log is read remotely", || {
+        let logs = computer.try_docker(4, "laptop", &["service", "logs", "web"]);
+        both(&logs).contains("listening on 0.0.0.0:8000")
+    });
+    let mut bramble = computer.command(crate::lab::binary().to_str().expect("a path"));
+    bramble.args(["--host", "tcp://10.67.0.3:2376", "--cert-path"]).arg(computer.bundle("laptop"));
+    let listed = bramble.args(["service", "ls"]).output().expect("bramble starts");
+    assert!(both(&listed).contains("web"), "{}", both(&listed));
+    looks_on(&lab, &computer);
+
+    let mut streams: Vec<Stream> =
+        (1..=4).map(|board| Stream::start(computer.docker(board, "laptop", &["events"]))).collect();
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    assert!(!streams.iter_mut().any(Stream::has_ended), "the event stream stays open");
+    lab.bramble(&["cluster", "access", "rm", "laptop"]);
+    let took = lab.wait("every node refuses it, and its streams have ended", || {
+        (1..=4).all(|board| !computer.gets_in(board, "laptop"))
+            && streams.iter_mut().all(Stream::has_ended)
+    });
+    figures::tell("revocation", took.as_secs_f64(), "s");
+}
+
+#[test]
+fn clients_without_credentials_do_not_get_past_the_handshake() {
+    let lab = Lab::with_whoami(3);
+    let computer = Computer::beside(&lab);
+    computer.gets(&lab, "guest", &["--read-only", "--days", "1"]);
+    lab.wait("the node accepts the credential", || computer.gets_in(1, "guest"));
+    let create = ["service", "create", "--detach", "--name", "web", "--network", "host", "whoami"];
+    lab.docker(1, &create);
+    for board in 1..=3 {
+        lab.wait("the node accepts the credential", || computer.gets_in(board, "guest"));
+        let read = computer.try_docker(board, "guest", &["service", "ls"]);
+        assert!(read.status.success() && both(&read).contains("web"), "{}", both(&read));
+        let refused = computer.try_docker(board, "guest", &["service", "rm", "web"]);
+        assert!(
+            both(&refused).contains("this client credential is read-only"),
+            "{}",
+            both(&refused)
+        );
+        let token = computer.try_docker(board, "guest", &["swarm", "join-token", "manager"]);
+        assert!(!both(&token).contains("BRMTKN"), "a token would let it join as a node");
+    }
+
+    let (certificate, key) = (computer.folder.join("own.pem"), computer.folder.join("own-key.pem"));
+    let (certificate_path, key_path) = (certificate.to_str(), key.to_str());
+    openssl(&[
+        "req",
+        "-x509",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:P-256",
+        "-nodes",
+        "-subj",
+        "/CN=guest",
+        "-out",
+        certificate_path.expect("a path"),
+        "-keyout",
+        key_path.expect("a path"),
+    ]);
+    let (node, node_key) = stolen_from(&lab, 2, &computer.folder);
+    for board in 1..=3 {
+        assert!(!computer.is_answered(board, None), "without a certificate");
+        assert!(!computer.is_answered(board, Some((&certificate, &key))), "with a self-signed one");
+        assert!(!computer.is_answered(board, Some((&node, &node_key))), "with a node's");
+    }
+
+    lab.cut(3);
+    lab.wait("node 3 is lost", || {
+        lab.docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.Status}}"])
+            .contains("board3 Down")
+    });
+    lab.bramble(&["cluster", "access", "rm", "guest"]);
+    lab.heal(3);
+    lab.wait("the node that was offline refuses it too", || !computer.gets_in(3, "guest"));
+    lab.wait_until_whole();
+    assert!(!computer.gets_in(3, "guest"), "and still does");
+}
+
+#[test]
+fn a_thousand_idle_connections_do_not_block_clients() {
+    let lab = Lab::up(3);
+    let computer = Computer::beside(&lab);
+    computer.gets(&lab, "laptop", &[]);
+    lab.wait("the node accepts the client", || computer.gets_in(1, "laptop"));
+    let _silent = computer.connects(1, 1_000);
+    // From the same address, so its own idle connections are evicted.
+    let listed = computer.try_docker(1, "laptop", &["node", "ls", "--format", "{{.Status}}"]);
+    assert_eq!(both(&listed).lines().collect::<Vec<_>>(), ["Ready"; 3]);
+    let own = lab.docker(1, &["node", "ls", "--format", "{{.Status}}"]);
+    assert_eq!(own.lines().collect::<Vec<_>>(), ["Ready"; 3]);
+}
