@@ -9,7 +9,7 @@ use crate::{
     dhcp,
     disk_station::{DiskStation, NAME, PASSWORD, USER},
     machine::{API_READY, BOOT, Machine, Model, Settings},
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     segment::Segment,
     usb_disk::UsbDisk,
 };
@@ -31,7 +31,7 @@ impl Home {
         board
             .card()
             .configure(&format!("[board]\nhostname = 'pi'\n[cluster]\nkey = '{key}'\n{ADMIN_CONFIG}"));
-        board.boot().wait_for(FOUNDING, BOOT);
+        board.boot().wait_for(BOOTSTRAPPING, BOOT);
         let computer = Computer::new(&segment);
         computer.log_in(&format!("https://{}", dhcp::address(1)));
         let archive = segment.folder().join("busybox.tar");

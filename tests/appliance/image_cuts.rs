@@ -20,7 +20,7 @@ use crate::{
     computer::{Computer, ADMIN_CONFIG},
     dice::{Dice, fresh_seed},
     machine::{BOOT, Machine},
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     segment::Segment,
 };
 
@@ -61,7 +61,7 @@ fn every_image_is_intact_after_a_power_cut_during_a_transfer() {
         "[cluster]\nkey = \"{}\"\n[images]\ninsecure_registries = [\"{REGISTRY}\"]\n{ADMIN_CONFIG}",
         segment.key()
     ));
-    board.boot().wait_for(FOUNDING, BOOT);
+    board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let computer = Computer::new(&segment);
     let user = User { computer, board: board.address() };
     user.computer.log_in(&format!("https://{}", user.board));

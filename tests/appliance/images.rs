@@ -7,7 +7,7 @@ use crate::{
     facts::{ask, data_size, used_memory},
     machine::{API_READY, Machine, Model, Settings},
     observer::{Node, Observer},
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     segment::Segment,
 };
 
@@ -46,7 +46,7 @@ fn boots_to_a_ready_cluster_of_one(settings: Settings, processor: &str, partitio
     let mut board = Machine::with(&segment, 1, settings);
     let console = board.start();
     console.wait_for(API_READY, BOOT);
-    console.wait_for(FOUNDING, BOOT);
+    console.wait_for(BOOTSTRAPPING, BOOT);
     for line in console.problems() {
         println!("it says: {line}");
     }

@@ -187,7 +187,7 @@ fn a_configuration_that_is_invalid_beside_imager_settings() {
     says_problem(&console, &["bramble.toml", "configuration", "settings"]);
     assert!(console.says("kitchen"), "{}", console.tail());
     // The node has no cluster key and is the first on the network.
-    console.wait_for(crate::one_board::FOUNDING, BOOT);
+    console.wait_for(crate::one_board::BOOTSTRAPPING, BOOT);
 }
 
 #[test]

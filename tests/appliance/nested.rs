@@ -5,7 +5,7 @@ use crate::{
     facts::ask_with,
     machine::{BOOT, Machine, Model, Settings},
     observer::Observer,
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     segment::Segment,
 };
 
@@ -42,7 +42,7 @@ fn a_daemon_in_a_container_creates_its_own_cgroups() {
     // The appliance's binary has no CLI, so the container runs the host's binary.
     let settings = Settings { model: Model::Pc, ..Settings::default() };
     let mut board = Machine::with(&segment, 1, settings);
-    board.boot().wait_for(FOUNDING, BOOT);
+    board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let observer = Observer::join(&segment, 1);
     observer.load_busybox_with(Model::Pc, &[&given("BRAMBLE_BINARY")]);
     let node = observer.machine_at(&board.address());

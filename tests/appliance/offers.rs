@@ -8,7 +8,7 @@ use crate::{
     command::{both, in_namespace},
     machine::{BOOT, Machine},
     observer::{NAME, Observer},
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     qmp::End,
     segment::Segment,
     update_file::{good_with, our_key, strangers_key},
@@ -22,7 +22,7 @@ fn an_offered_os_update_is_installed_unless_its_signature_is_untrusted() {
     publish(strangers_key());
     let mqtt = "url = 'mqtt://10.77.0.2'\ncommands = true\nupdates = 'http://10.77.0.2/new.bup'";
     board.card().configure(&format!("[cluster]\nkey = '{}'\n[mqtt]\n{mqtt}\n", segment.key()));
-    board.boot().wait_for(FOUNDING, BOOT);
+    board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let observer = Observer::join(&segment, 1);
     let beside =
         |program| in_namespace(&format!("{}-{NAME}", segment.namespace()), "KILL", program);

@@ -27,7 +27,7 @@ pub const PHASES: &[&str] = &[
     "log",
 ];
 /// The message that a node logs when it discovers no cluster with its key.
-pub const FOUNDING: &str = "bootstrapping a cluster";
+pub const BOOTSTRAPPING: &str = "bootstrapping a cluster";
 /// The delay before a board counts as idle, while the kernel initializes the new file system.
 const REST: Duration = Duration::from_secs(75);
 
@@ -39,7 +39,7 @@ fn a_board_boots_to_a_ready_single_node_cluster_within_four_seconds() {
     let settings = Settings { counts_instructions: true, ..Settings::default() };
     let mut board = Machine::with(&segment, 1, settings);
     let console = board.boot();
-    console.wait_for(FOUNDING, BOOT);
+    console.wait_for(BOOTSTRAPPING, BOOT);
     println!("{}", phase_table(&console));
     assert_eq!(console.problems(), Vec::<String>::new(), "a healthy node has no warnings");
     let kernel = console.number("PID 1 started after").expect("the kernel's boot time");
@@ -56,7 +56,7 @@ fn a_board_boots_to_a_ready_single_node_cluster_within_four_seconds() {
 fn a_container_is_isolated_from_its_node() {
     let segment = Segment::new();
     let mut board = Machine::parallel(&segment, 1);
-    board.boot().wait_for(FOUNDING, BOOT);
+    board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();
     let node = observer.machine_at(&board.address());
@@ -113,7 +113,7 @@ fn a_container_is_isolated_from_its_node() {
 fn an_idle_board_writes_nothing() {
     let segment = Segment::new();
     let mut board = Machine::parallel(&segment, 1);
-    board.boot().wait_for(FOUNDING, BOOT);
+    board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();
     let node = observer.machine_at(&board.address());

@@ -7,7 +7,7 @@ use crate::{
     facts::ask_with,
     machine::Machine,
     observer::{NAME, Observer},
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     qmp::End,
     segment::Segment,
 };
@@ -23,7 +23,7 @@ const VOLUME: [&str; 2] = ["--mount", "type=volume,source=kept,target=/data"];
 fn a_node_keeps_its_identity_after_a_reboot_a_power_off_and_a_panic() {
     let segment = Segment::new();
     let mut board = Machine::parallel(&segment, 1);
-    board.boot().wait_for(FOUNDING, crate::machine::BOOT);
+    board.boot().wait_for(BOOTSTRAPPING, crate::machine::BOOT);
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();
     let node = observer.machine_at(&board.address());

@@ -18,7 +18,7 @@ use crate::{
     dice::{Dice, fresh_seed},
     machine::{BOOT, Machine, Settings},
     observer::Observer,
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     segment::Segment,
 };
 
@@ -64,7 +64,7 @@ fn a_node_boots_without_data_loss_after_a_power_cut_at_any_moment() {
     let processors = if dice.below(2) == 0 { 1 } else { 2 };
     println!("{cuts} cuts, {processors} processors, BRAMBLE_POWER_CUTS_SEED={seed}");
     let mut board = Machine::with(&segment, 1, Settings { processors, ..Settings::default() });
-    board.boot().wait_for(FOUNDING, BOOT);
+    board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();
     let options = [

@@ -8,7 +8,7 @@ use crate::{
     command::{random_hex, try_run},
     machine::{BOOT, Machine},
     observer::Observer,
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     segment::Segment,
 };
 
@@ -27,7 +27,7 @@ fn in_base64(bytes: &[u8]) -> Vec<String> {
 fn a_secret_is_not_in_plain_text_on_the_card_of_the_node_that_uses_it() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
-    board.boot().wait_for(FOUNDING, BOOT);
+    board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();
     let secret = random_hex(24);

@@ -7,7 +7,7 @@ use crate::{
     disk_station::{DiskStation, NAME, PASSWORD, USER},
     machine::{BOOT, Machine},
     observer::Observer,
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     segment::Segment,
 };
 
@@ -29,7 +29,7 @@ fn services_store_their_data_and_backups_on_a_nas() {
     let segment = Segment::new();
     let station = DiskStation::new(&segment);
     let mut board = Machine::parallel(&segment, 1);
-    board.boot().wait_for(FOUNDING, BOOT);
+    board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();
 

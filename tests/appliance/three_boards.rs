@@ -10,7 +10,7 @@ use crate::{
     facts::ask_with,
     machine::{API_READY, BOOT, Machine, Settings},
     observer::{NAME, Node, Observer},
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     segment::Segment,
 };
 
@@ -35,7 +35,7 @@ pub fn start_together(mut boards: Vec<Machine>) -> Vec<Machine> {
         console.wait_for(API_READY, BOOT * u32::try_from(consoles.len()).expect("a small number"));
     }
     // An observer that starts before discovery completes might bootstrap the cluster itself.
-    let is_member = |console: &Console| console.says(FOUNDING) || console.says(JOINED);
+    let is_member = |console: &Console| console.says(BOOTSTRAPPING) || console.says(JOINED);
     let story = || consoles.iter().map(Console::tail).collect();
     wait_for("every machine is a member", BOOT, story, || consoles.iter().all(is_member));
     boards

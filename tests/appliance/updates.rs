@@ -19,7 +19,7 @@ use crate::{
     command::{both, wait_for},
     machine::{API_READY, BOOT, Machine, Settings},
     observer::{Node, Observer},
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     qmp::End,
     segment::Segment,
     update_file::{good, good_with, our_key, strangers_key, with_words},
@@ -48,7 +48,7 @@ impl Bench {
     fn new(settings: Settings) -> Self {
         let segment = Segment::new();
         let mut board = Machine::with(&segment, 1, settings);
-        board.boot().wait_for(FOUNDING, BOOT);
+        board.boot().wait_for(BOOTSTRAPPING, BOOT);
         Self::of(segment, board)
     }
 

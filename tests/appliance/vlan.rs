@@ -2,7 +2,7 @@
 
 use crate::{
     machine::{API_READY, BOOT, Machine},
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     segment::Segment,
     three_boards::JOINED,
 };
@@ -25,11 +25,11 @@ fn nodes_on_a_vlan_discover_each_other_but_not_an_untagged_node() {
     for board in &*tagged {
         board.console().wait_for(API_READY, BOOT * 3);
     }
-    beside.wait_for(FOUNDING, BOOT * 3);
-    let founders = || tagged.iter().filter(|board| board.console().says(FOUNDING)).count();
+    beside.wait_for(BOOTSTRAPPING, BOOT * 3);
+    let bootstrap_nodes = || tagged.iter().filter(|board| board.console().says(BOOTSTRAPPING)).count();
     let story = || tagged.iter().map(|board| board.console().tail()).collect();
     crate::command::wait_for("one node of the VLAN joins the other", BOOT, story, || {
-        tagged.iter().any(|board| board.console().says(JOINED)) && founders() == 1
+        tagged.iter().any(|board| board.console().says(JOINED)) && bootstrap_nodes() == 1
     });
     assert!(!beside.says(JOINED), "{}", beside.tail());
 }

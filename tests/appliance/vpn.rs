@@ -7,7 +7,7 @@ use crate::{
     command::given,
     machine::{BOOT, Machine, Model},
     observer::Observer,
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     segment::Segment,
 };
 
@@ -50,7 +50,7 @@ fn script() -> String {
 fn a_container_opens_a_tun_device_and_installs_reject_and_connmark_rules() {
     let segment = Segment::new();
     let mut board = Machine::parallel(&segment, 1);
-    board.boot().wait_for(FOUNDING, BOOT);
+    board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let observer = Observer::join(&segment, 1);
     observer.load_busybox_with(Model::Virt, &[&given("BRAMBLE_IPTABLES_ARM64")]);
     let place = format!("node.id=={}", observer.machine_at(&board.address()).id);

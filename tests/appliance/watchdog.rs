@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::{
     machine::{BOOT, Machine, Settings},
     observer::Observer,
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     qmp::End,
     segment::Segment,
 };
@@ -21,7 +21,7 @@ fn a_board_that_hangs_is_restarted_by_its_watchdog() {
     let arguments = vec!["-device".to_owned(), "i6300esb".to_owned()];
     let mut board = Machine::with(&segment, 1, Settings { arguments, ..Settings::default() });
     let console = board.boot();
-    console.wait_for(FOUNDING, BOOT);
+    console.wait_for(BOOTSTRAPPING, BOOT);
     assert!(console.says("i6300ESB"), "the watchdog is armed: {}", console.tail());
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();

@@ -11,7 +11,7 @@ use crate::{
     command::{both, given},
     machine::{API_READY, BOOT, Machine, Model},
     observer::{Observer, WAIT_TIMEOUT},
-    one_board::FOUNDING,
+    one_board::BOOTSTRAPPING,
     segment::Segment,
 };
 
@@ -176,7 +176,7 @@ impl Lab {
         let settings =
             format!("[cluster]\nkey = '{}'\n[network]\ninterface = 'eth0'\n", segment.key());
         board.card().configure(&(settings.clone() + &wifi(Some(PASSWORD))));
-        board.boot().wait_for(FOUNDING, BOOT);
+        board.boot().wait_for(BOOTSTRAPPING, BOOT);
         let observer = Observer::join(segment, 1);
         observer.load_busybox_with(Model::Virt, &[&given("BRAMBLE_HOSTAPD_ARM64")]);
         let place = format!("node.id=={}", observer.machine_at(&board.address()).id);

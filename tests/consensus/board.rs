@@ -66,7 +66,7 @@ impl Boards {
     /// Starts a cluster of `count` managers, bootstrapped by the first.
     pub fn managing(count: usize) -> Self {
         let boards = Self::started(count);
-        boards.found(0);
+        boards.bootstrap(0);
         boards.change_voters(0, 0..count).expect("the voters changed");
         boards.await_all(0..count, "all know the leader", |_, seen| seen.leader.is_some());
         boards
@@ -138,8 +138,8 @@ impl Boards {
     }
 
     /// Bootstraps a cluster.
-    pub fn found(&self, number: usize) {
-        let outcomes = self.run(number, self.consensus(number).found(vec![founding(number)]));
+    pub fn bootstrap(&self, number: usize) {
+        let outcomes = self.run(number, self.consensus(number).bootstrap(vec![bootstrap_command(number)]));
         for outcome in outcomes.expect("the cluster is bootstrapped") {
             outcome.expect("the bootstrap is accepted");
         }
@@ -247,10 +247,10 @@ pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// The first command of a cluster.
-pub fn founding(number: usize) -> Command {
+pub fn bootstrap_command(number: usize) -> Command {
     let cluster = Cluster {
         id: ClusterId::from_random(1),
-        founder: node(number),
+        bootstrap_node: node(number),
         version: Version::default(),
         created_at: Timestamp::default(),
         updated_at: Timestamp::default(),
@@ -262,13 +262,13 @@ pub fn founding(number: usize) -> Command {
     };
     let description =
         NodeDescription { hostname: format!("board-{number}"), ..NodeDescription::default() };
-    let founder = NodeAdmission {
+    let bootstrap_node = NodeAdmission {
         id: node(number),
         spec: NodeSpec::default(),
         description,
         key: Digest::from_bytes([7; 32]),
     };
-    Command::Found { cluster: Box::new(cluster), node: Box::new(founder) }
+    Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(bootstrap_node) }
 }
 
 /// A command that creates a service without tasks, as a write that tests can look up.

@@ -6,7 +6,7 @@ mod clash;
 mod disk;
 mod fabric;
 mod failover;
-mod founding;
+mod bootstrap;
 mod idle;
 mod quorum;
 mod slow_disks;

@@ -128,7 +128,7 @@ fn a_surviving_manager_forces_a_new_cluster_and_readmits_returning_nodes() {
 #[test]
 fn a_worker_proposes_through_any_reachable_manager() {
     let mut boards = Boards::started(4);
-    boards.found(0);
+    boards.bootstrap(0);
     boards.change_voters(0, 0..3).expect("the voters changed");
     let worker = 3;
     assert!(boards.consensus(worker).is_dormant());

@@ -29,7 +29,7 @@ pub(crate) fn write_much(boards: &Boards, through: usize) {
 #[test]
 fn a_new_member_gets_the_snapshot_and_the_rest_of_the_log() {
     let mut boards = Boards::started(2);
-    boards.found(0);
+    boards.bootstrap(0);
     for service in 0..300 {
         boards.create(0, service);
     }
@@ -55,7 +55,7 @@ fn a_new_member_gets_the_snapshot_and_the_rest_of_the_log() {
 #[test]
 fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
     let boards = Boards::started(2);
-    boards.found(0);
+    boards.bootstrap(0);
     for number in 1..=6_u8 {
         let content: Vec<u8> = (number..=251).cycle().take(limits::CONFIG_BYTES).collect();
         let spec = Box::new(SecretOrConfigSpec {
@@ -80,7 +80,7 @@ fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
 #[test]
 fn a_corrupt_snapshot_stops_the_node() {
     let mut boards = Boards::started(1);
-    boards.found(0);
+    boards.bootstrap(0);
     write_much(&boards, 0);
     boards.kill(0);
     let path = boards.folder(0).join("snapshot/snapshot");
@@ -95,7 +95,7 @@ fn a_corrupt_snapshot_stops_the_node() {
 #[test]
 fn a_missing_snapshot_is_corruption_rather_than_a_transient_error() {
     let mut boards = Boards::started(1);
-    boards.found(0);
+    boards.bootstrap(0);
     write_much(&boards, 0);
     boards.shut_down(0);
     std::fs::remove_dir_all(boards.folder(0).join("snapshot")).expect("removed");

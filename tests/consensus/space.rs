@@ -69,7 +69,7 @@ fn a_full_disk_rejects_writes_with_a_clear_error_until_space_is_freed() {
     let mut boards = Boards::started(1);
     let folder = boards.folder(0);
     let _disk = Disk::small(&folder);
-    boards.found(0);
+    boards.bootstrap(0);
     boards.create(0, 1);
     let filler = folder.join("filler");
     fs::write(&filler, vec![7; 10 * 1024 * 1024]).expect("space is allocated");
@@ -96,7 +96,7 @@ fn a_leader_with_a_full_disk_transfers_leadership_transparently() {
     let mut boards = Boards::started(3);
     let folder = boards.folder(0);
     let _disk = Disk::small(&folder);
-    boards.found(0);
+    boards.bootstrap(0);
     boards.change_voters(0, 0..3).expect("the voters changed");
     boards.create(0, 1);
     fill(&folder);
@@ -114,7 +114,7 @@ fn a_leader_with_a_full_disk_transfers_leadership_transparently() {
 fn removals_and_failover_work_with_every_disk_full() {
     let mut boards = Boards::started(3);
     let _disks: Vec<Disk> = (0..3).map(|number| Disk::small(&boards.folder(number))).collect();
-    boards.found(0);
+    boards.bootstrap(0);
     boards.change_voters(0, 0..3).expect("the voters changed");
     for service in 0..4 {
         boards.create(0, service);
@@ -145,7 +145,7 @@ fn a_log_uses_its_reserve_and_reallocates_it_when_space_is_freed() {
     let mut boards = Boards::started(1);
     let folder = boards.folder(0);
     let _disk = Disk::small(&folder);
-    boards.found(0);
+    boards.bootstrap(0);
     let filler = fill(&folder);
     // Node descriptions are still accepted. Each is 64 KiB, and the disk has no space for any.
     let describe = |boards: &Boards, time: usize| {
@@ -176,7 +176,7 @@ fn a_commit_writes_little_more_than_a_block() {
     let mut boards = Boards::started(1);
     let folder = boards.folder(0);
     let disk = Disk::ext4(&folder, &folder.with_extension("image"));
-    boards.found(0);
+    boards.bootstrap(0);
     let settle = || drop(Command::new("sync").arg("--file-system").arg(&folder).status());
     settle();
     let before = disk.written();

@@ -2,7 +2,7 @@
 
 use bramble_cluster::{
     Command, Digest, NodeAdmission, NodeDescription, NodeSpec, NodeState, Version,
-    format::Vocabulary,
+    format::SchemaCapabilities,
 };
 
 use crate::board::{Boards, missing, node, wait_until};
@@ -10,9 +10,9 @@ use crate::board::{Boards, missing, node, wait_until};
 /// Node 0 is the only voter, and node 1 is its standby.
 fn pair() -> Boards {
     let boards = Boards::started(2);
-    boards.found(0);
-    let (id, hostname, understands) = (node(1), "standby".to_owned(), Vocabulary::own().clone());
-    let description = NodeDescription { hostname, understands, ..NodeDescription::default() };
+    boards.bootstrap(0);
+    let (id, hostname, capabilities) = (node(1), "standby".to_owned(), SchemaCapabilities::own().clone());
+    let description = NodeDescription { hostname, capabilities, ..NodeDescription::default() };
     let admission =
         NodeAdmission { id, spec: NodeSpec::default(), description, key: Digest::default() };
     let ready = Command::SetNodeState {
@@ -73,7 +73,7 @@ fn a_standby_that_lost_its_log_gets_another_copy() {
 #[test]
 fn a_working_majority_keeps_its_log_when_one_manager_forces_a_new_cluster() {
     let mut boards = Boards::started(3);
-    boards.found(0);
+    boards.bootstrap(0);
     boards.change_voters(0, [0, 1, 2]).unwrap();
     boards.await_agreement([0, 1, 2]);
     boards.kill(2);

@@ -13,7 +13,7 @@ use std::{
 
 use bramble_cluster::{
     Command, Digest, NodeAdmission, NodeDescription, NodeSpec, NodeState, Rejection, Version,
-    format::{Vocabulary, decode, encode},
+    format::{SchemaCapabilities, decode, encode},
 };
 use bramble_manager::DiskKey;
 
@@ -30,15 +30,15 @@ pub fn make_unknown(bytes: &mut [u8], command: &Command) -> bool {
 }
 
 /// The schema capabilities of a release without the type `ServiceSpec`.
-fn vocabulary_without_services() -> Vocabulary {
-    let mut types: BTreeMap<u32, u16> = decode(&encode(Vocabulary::own())).expect("a map");
+fn capabilities_without_services() -> SchemaCapabilities {
+    let mut types: BTreeMap<u32, u16> = decode(&encode(SchemaCapabilities::own())).expect("a map");
     let fnv_1a = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
     types.remove(&"ServiceSpec\0".bytes().fold(0x811c_9dc5, fnv_1a)).expect("a known type");
     decode(&encode(&types)).expect("a vocabulary")
 }
 
-fn description(number: usize, understands: Vocabulary) -> NodeDescription {
-    NodeDescription { hostname: format!("board-{number}"), understands, ..Default::default() }
+fn description(number: usize, capabilities: SchemaCapabilities) -> NodeDescription {
+    NodeDescription { hostname: format!("board-{number}"), capabilities, ..Default::default() }
 }
 
 fn commit(cluster: &Boards, command: Command) {
@@ -92,7 +92,7 @@ fn a_command_is_rejected_until_every_ready_node_supports_it() {
         let admission = NodeAdmission {
             id: node(number),
             spec: NodeSpec::default(),
-            description: description(number, vocabulary_without_services()),
+            description: description(number, capabilities_without_services()),
             key: Digest::from_bytes([u8::try_from(number).unwrap(); 32]),
         };
         commit(&cluster, Command::AdmitNode(Box::new(admission)));
@@ -105,7 +105,7 @@ fn a_command_is_rejected_until_every_ready_node_supports_it() {
     };
     assert_blocked_by(manager);
 
-    let description = description(manager, Vocabulary::own().clone());
+    let description = description(manager, SchemaCapabilities::own().clone());
     commit(&cluster, Command::DescribeNode { id: node(manager), description });
     assert_blocked_by(worker);
 

@@ -51,7 +51,7 @@ fn interrupt_taking_in(boards: &Boards) {
 #[test]
 fn new_voters_keep_their_log_if_the_bootstrap_node_becomes_unreachable_while_adding_them() {
     let boards = Boards::started(3);
-    boards.found(0);
+    boards.bootstrap(0);
     for service in 0..20 {
         boards.create(0, service);
     }
@@ -70,7 +70,7 @@ fn new_voters_keep_their_log_if_the_bootstrap_node_becomes_unreachable_while_add
 #[test]
 fn three_managers_survive_losing_the_bootstrap_node_after_an_interrupted_voter_change() {
     let boards = Boards::started(3);
-    boards.found(0);
+    boards.bootstrap(0);
     interrupt_taking_in(&boards);
     boards.fabric.speed_up(node(0));
     wait_until("another leads without it", || {
@@ -88,7 +88,7 @@ fn three_managers_survive_losing_the_bootstrap_node_after_an_interrupted_voter_c
 fn a_readmitted_bootstrap_node_does_not_become_leader_from_its_log_prefix() {
     const ITEMS: usize = 50;
     let mut boards = Boards::started(3);
-    boards.found(0);
+    boards.bootstrap(0);
     for service in 0..ITEMS {
         boards.create(0, service);
     }
@@ -133,7 +133,7 @@ fn a_readmitted_bootstrap_node_does_not_become_leader_from_its_log_prefix() {
 #[test]
 fn a_new_sole_voter_is_the_leader_before_and_after_a_restart() {
     let mut boards = Boards::started(2);
-    boards.found(0);
+    boards.bootstrap(0);
     boards.create(0, 1);
     boards.change_voters(0, [1]).expect("the voters changed");
     wait_until("it leads", || boards.leadership(1).is_leader_here);
@@ -191,7 +191,7 @@ fn a_voter_removed_while_catching_up_detects_its_removal() {
 #[test]
 fn a_dead_manager_is_replaced_by_another_node() {
     let mut boards = Boards::started(4);
-    boards.found(0);
+    boards.bootstrap(0);
     boards.change_voters(0, 0..3).expect("the voters changed");
     let leader = boards.await_leader();
     let dead = (leader + 1) % 3;
@@ -207,7 +207,7 @@ fn a_dead_manager_is_replaced_by_another_node() {
 #[test]
 fn an_unreachable_node_does_not_become_a_voter() {
     let boards = Boards::started(2);
-    boards.found(0);
+    boards.bootstrap(0);
     boards.fabric.cut(node(1));
     let began = Instant::now();
     let refused = boards.change_voters(0, 0..2).expect_err("it does not respond");
@@ -224,7 +224,7 @@ fn an_unreachable_node_does_not_become_a_voter() {
 #[test]
 fn a_node_erases_its_log_after_an_aborted_promotion() {
     let boards = Boards::started(3);
-    boards.found(0);
+    boards.bootstrap(0);
     boards.fabric.cut(node(2));
     boards.change_voters(0, 0..3).expect_err("one does not respond");
     wait_until("the other has the log", || boards.state(1).cluster().is_some());

@@ -156,7 +156,7 @@ pub fn simulate(seed: u64, hours: u64, options: Options) -> Result<Summary, Fail
     let mut world = World::new(seed, options);
     let started_at = world.now;
     let mut summary = Summary::default();
-    let result = found(&mut world).and_then(|()| {
+    let result = bootstrap(&mut world).and_then(|()| {
         while world.now < started_at + hours * HOUR {
             let chaos = world.random.between(3, 15) * MINUTE;
             cause_trouble(&mut world, chaos)?;
@@ -180,8 +180,8 @@ pub fn simulate(seed: u64, hours: u64, options: Options) -> Result<Summary, Fail
 }
 
 /// The first node bootstraps the cluster; the others start and join.
-fn found(world: &mut World) -> Verdict {
-    let command = world.founding();
+fn bootstrap(world: &mut World) -> Verdict {
+    let command = world.bootstrap_command();
     let mut state = ClusterState::default();
     let entry = Arc::new(Entry { at: Timestamp::from_millis(world.now), commands: vec![command] });
     let outcomes = state.apply(&entry);

@@ -92,10 +92,10 @@ impl World {
     }
 
     /// Bootstraps the cluster on the first node.
-    pub(super) fn founding(&mut self) -> Command {
+    pub(super) fn bootstrap_command(&mut self) -> Command {
         let cluster = Cluster {
             id: ClusterId::from_random(self.random.id()),
-            founder: self.boards[0].id,
+            bootstrap_node: self.boards[0].id,
             version: Version(0),
             created_at: Timestamp::default(),
             updated_at: Timestamp::default(),
@@ -109,7 +109,7 @@ impl World {
             unlock_key: None,
         };
         let node = super::sessions::admission(&self.boards[0], 0, self.options.tracks_volumes);
-        Command::Found { cluster: Box::new(cluster), node: Box::new(node) }
+        Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(node) }
     }
 
     /// Removes the members that no longer exist, as an operator would.

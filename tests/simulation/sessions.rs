@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bramble_cluster::{
     Assignment, ClusterState, Command, NodeAdmission, NodeDescription, NodeId, NodeSpec, NodeState,
-    Platform, TaskReport, format::Vocabulary,
+    Platform, TaskReport, format::SchemaCapabilities,
 };
 use bramble_planner::assignment;
 
@@ -350,10 +350,10 @@ pub(super) fn admission(board: &Board, place: Place, tracks_volumes: bool) -> No
             hostname: format!("board-{place}"),
             platform: Platform { os: "linux".into(), architecture: "arm64".into() },
             resources: board.resources,
-            understands: if tracks_volumes {
-                Vocabulary::own().clone()
+            capabilities: if tracks_volumes {
+                SchemaCapabilities::own().clone()
             } else {
-                Vocabulary::default()
+                SchemaCapabilities::default()
             },
             ..NodeDescription::default()
         },

@@ -99,7 +99,8 @@ pub struct ClusterOverview {
     /// The cluster's ID.
     pub id: Option<String>,
     /// When it was bootstrapped.
-    pub founded_at: Option<String>,
+    #[serde(rename = "founded_at")]
+    pub bootstrapped_at: Option<String>,
     /// The version of its state.
     pub version: u64,
     /// Whether OS updates are on hold.

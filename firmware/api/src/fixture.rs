@@ -115,7 +115,7 @@ impl World {
             routes,
         });
         let node = Box::new(admission(1));
-        world.apply(vec![Command::Found { cluster: Box::new(founded()), node }]);
+        world.apply(vec![Command::Bootstrap { cluster: Box::new(bootstrapped()), node }]);
         for number in 1..=count {
             world.apply(vec![
                 Command::AdmitNode(Box::new(admission(number))),
@@ -400,10 +400,10 @@ impl World {
     }
 }
 
-fn founded() -> ClusterObject {
+fn bootstrapped() -> ClusterObject {
     ClusterObject {
         id: ClusterId::from_random(99),
-        founder: node_id(1),
+        bootstrap_node: node_id(1),
         version: Version(0),
         created_at: Timestamp::default(),
         updated_at: Timestamp::default(),

@@ -124,7 +124,7 @@ fn overview(control: &Control) -> ClusterOverview {
     });
     ClusterOverview {
         id: state.cluster().map(|cluster| cluster.id.to_string()),
-        founded_at: state.cluster().map(|cluster| rfc3339(cluster.created_at)),
+        bootstrapped_at: state.cluster().map(|cluster| rfc3339(cluster.created_at)),
         version: state.version().0,
         holds_updates: state.cluster().is_some_and(|cluster| cluster.spec.holds_updates),
         consensus: consensus(control),

@@ -69,12 +69,12 @@ impl StageBuild<'_> {
         if !matches!(instruction, Instruction::Workdir(_)) {
             let created_by = self.comment(&format!(" {comment}"));
             return match self.find(&created_by, "").await? {
-                Found::Step => Ok(()),
-                Found::Nothing(key) => self.add(key, created_by, None),
+                CacheLookup::Step => Ok(()),
+                CacheLookup::Nothing(key) => self.add(key, created_by, None),
             };
         }
         let created_by = self.comment(&comment);
-        let Found::Nothing(key) = self.find(&created_by, "").await? else { return Ok(()) };
+        let CacheLookup::Nothing(key) = self.find(&created_by, "").await? else { return Ok(()) };
         let (path, user) = (self.run.working_dir.clone(), self.run.user.clone());
         let layer = self.write(move |rootfs| create_workdir(&rootfs, &path, &user)).await?;
         self.add(key, created_by, layer)
@@ -86,7 +86,7 @@ impl StageBuild<'_> {
     }
 
     /// Looks a step up in the build cache.
-    async fn find(&mut self, created_by: &str, content: &str) -> Result<Found, BuildError> {
+    async fn find(&mut self, created_by: &str, content: &str) -> Result<CacheLookup, BuildError> {
         let parent = self.draft.id().to_string();
         let run = ConfigJson::of(&self.run);
         let parts = [CACHE_VERSION, &*parent, created_by, content, &run.to_string(), &self.author];
@@ -95,10 +95,10 @@ impl StageBuild<'_> {
         if let Some(draft) = self.building.result_of(key) {
             self.draft = draft;
             self.building.output.say(" ---> Using cache\n").await?;
-            return Ok(Found::Step);
+            return Ok(CacheLookup::Step);
         }
         if self.building.request.has_no_cache {
-            return Ok(Found::Nothing(key));
+            return Ok(CacheLookup::Nothing(key));
         }
         let own = self.building.bench.cached(key).await;
         // An image's history does not cover mounted files, so such steps cannot use `--cache-from`.
@@ -112,9 +112,9 @@ impl StageBuild<'_> {
                     self.building.note(key, &self.draft);
                 }
                 self.building.output.say(" ---> Using cache\n").await?;
-                Ok(Found::Step)
+                Ok(CacheLookup::Step)
             }
-            None => Ok(Found::Nothing(key)),
+            None => Ok(CacheLookup::Nothing(key)),
         }
     }
 
@@ -184,7 +184,7 @@ impl StageBuild<'_> {
     ) -> Result<(), BuildError> {
         let mut mounts = self.mounts(run, names).await?;
         let found = self.find(&created_by, &mounts.content).await?;
-        let Found::Nothing(key) = found else { return Ok(()) };
+        let CacheLookup::Nothing(key) = found else { return Ok(()) };
         let secrets = std::mem::take(&mut mounts.variables);
         let mut mounts = mounts.finish(self.building).await?;
         let targets: Vec<String> = mounts.iter().map(|mount| mount.target.clone()).collect();
@@ -341,7 +341,7 @@ impl StageBuild<'_> {
         let options = copy.flags();
         let created_by =
             self.comment(&format!("{keyword} {options}{digests} in {} ", copy.destination));
-        let Found::Nothing(key) = self.find(&created_by, "").await? else { return Ok(()) };
+        let CacheLookup::Nothing(key) = self.find(&created_by, "").await? else { return Ok(()) };
         let mut destination = self.run.absolute(&copy.destination);
         if copy.destination.ends_with('/') && destination != "/" {
             destination.push('/');
@@ -354,7 +354,7 @@ impl StageBuild<'_> {
 }
 
 /// The result of a cache lookup.
-enum Found {
+enum CacheLookup {
     /// A cache hit.
     Step,
     /// A cache miss, with the key for the result.

@@ -59,9 +59,9 @@ impl ClusterState {
 
     /// Whether no password is set and the cluster is new by its own clock.
     pub fn is_first_visit(&self, now: Timestamp) -> bool {
-        let founded_at = self.cluster().map(|cluster| cluster.created_at);
+        let bootstrapped_at = self.cluster().map(|cluster| cluster.created_at);
         self.admin_password.is_none()
-            && founded_at.is_some_and(|founded_at| now.since(founded_at) < FIRST_VISIT)
+            && bootstrapped_at.is_some_and(|bootstrapped_at| now.since(bootstrapped_at) < FIRST_VISIT)
     }
 }
 
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
     use crate::{
         Command,
-        sample::{apply, founded},
+        sample::{apply, bootstrapped},
     };
 
     #[test]
@@ -78,7 +78,7 @@ mod tests {
         let hash = |rounds| Box::new(PasswordHash { rounds, ..PasswordHash::default() });
         let swaps = [(None, 1), (None, 2), (Some(1), 3), (Some(1), 4)]
             .map(|(old, new)| Command::SwapAdminPassword(old.map(hash), hash(new)));
-        let mut state = founded();
+        let mut state = bootstrapped();
         let outcomes = apply(&mut state, 9_000_000, swaps.into());
         assert_eq!(Vec::from_iter(outcomes.iter().map(Result::is_ok)), [true, false, true, false]);
         assert_eq!(state.admin_password(), Some(&*hash(3)));

@@ -63,7 +63,7 @@ impl ClusterState {
     fn apply_command(&mut self, command: &Command, stamp: Stamp) -> Outcome {
         self.check_unlocked(command)?;
         match command {
-            Command::Found { cluster, node } => self.found(cluster, node, stamp),
+            Command::Bootstrap { cluster, node } => self.bootstrap(cluster, node, stamp),
             Command::AdmitNode(admission) => self.admit_node(admission, stamp),
             Command::AdmitNamedNode(admission, name) => {
                 self.admit_named_node(admission, name, stamp)
@@ -182,15 +182,15 @@ impl ClusterState {
         }
     }
 
-    fn found(&mut self, cluster: &Cluster, node: &NodeAdmission, stamp: Stamp) -> Outcome {
+    fn bootstrap(&mut self, cluster: &Cluster, node: &NodeAdmission, stamp: Stamp) -> Outcome {
         if self.cluster.is_some() {
-            return Err(Rejection::AlreadyFounded);
+            return Err(Rejection::AlreadyBootstrapped);
         }
         validate::cluster_spec(&cluster.spec)?;
         self.admit_node(node, stamp)?;
         self.set_node_role(node.id, crate::Role::Manager, stamp)?;
         self.cluster = Some(Arc::new(Cluster {
-            founder: node.id,
+            bootstrap_node: node.id,
             version: stamp.version,
             created_at: stamp.at,
             updated_at: stamp.at,

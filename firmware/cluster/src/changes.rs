@@ -103,7 +103,7 @@ mod tests {
     use super::*;
     use crate::{
         Command, NodeState, Version,
-        sample::{apply, founded, new_task, node_id, service_id, spec, task_id},
+        sample::{apply, bootstrapped, new_task, node_id, service_id, spec, task_id},
     };
 
     proptest::proptest! {
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn only_created_updated_and_removed_objects_are_reported() {
-        let before = founded();
+        let before = bootstrapped();
         let mut after = before.clone();
         assert_eq!(Changes::between(&before, &after).nodes, []);
         let lost = Command::SetNodeState {

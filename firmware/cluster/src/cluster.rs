@@ -14,7 +14,8 @@ pub struct Cluster {
     /// The cluster's ID.
     pub id: ClusterId,
     /// The node that bootstrapped it.
-    pub founder: NodeId,
+    #[serde(rename = "founder")]
+    pub bootstrap_node: NodeId,
     /// The entry that last changed it.
     pub version: Version,
     /// When it was bootstrapped.

@@ -29,7 +29,8 @@ pub struct Entry {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Bootstraps the cluster with its identity and first node.
-    Found {
+    #[serde(rename = "Found")]
+    Bootstrap {
         /// The cluster; versions and times are set by `apply`.
         cluster: Box<Cluster>,
         /// The bootstrapping node.

@@ -155,7 +155,7 @@ impl Feature {
 
     /// Whether a node is assumed to have the feature because it has announced no vocabulary.
     fn exempts(self, node: &Node) -> bool {
-        matches!(self, Self::Stacks) && node.description.understands.is_empty()
+        matches!(self, Self::Stacks) && node.description.capabilities.is_empty()
     }
 }
 
@@ -223,6 +223,6 @@ impl ClusterState {
     /// The members whose release does not support `used`, or that have announced no vocabulary.
     pub fn members_lacking<'a>(&'a self, used: &Used) -> impl Iterator<Item = &'a Node> {
         let members = self.nodes.values().map(Arc::as_ref).filter(|node| !node.has_left);
-        members.filter(|node| node.description.understands.lacks(used).is_some())
+        members.filter(|node| node.description.capabilities.lacks(used).is_some())
     }
 }

@@ -17,19 +17,19 @@
 //! - Fields and variants are append-only; a test pins the existing encodings.
 //!
 //! [`decode`] skips unknown fields, which suits node descriptions. [`decode_whole`] rejects them,
-//! which suits replicated state. [`Vocabulary`] predicts which nodes would reject a value.
+//! which suits replicated state. [`SchemaCapabilities`] predicts which nodes would reject a value.
 
 mod decoder;
 mod encoder;
 mod survey;
-mod vocabulary;
+mod capabilities;
 
 use serde::{Deserialize, Serialize};
 
 use self::{decoder::Decoder, encoder::Encoder};
 pub use self::{
     survey::survey,
-    vocabulary::{Unknown, Used, Vocabulary},
+    capabilities::{Unknown, Used, SchemaCapabilities},
 };
 
 /// A value could not be encoded or decoded.

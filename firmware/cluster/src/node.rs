@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     BoardDevice, Digest, NodeId, Subnet, Timestamp, Version,
-    format::{Unknown, Used, Vocabulary},
+    format::{Unknown, Used, SchemaCapabilities},
 };
 
 /// Key-value metadata.
@@ -92,9 +92,9 @@ impl Node {
     /// A used field or variant that the node does not support, which blocks the proposal. Only
     /// ready nodes count.
     pub fn lacks(&self, used: &Used) -> Option<Unknown> {
-        let understands = &self.description.understands;
-        let is_asked = self.status.state == NodeState::Ready && !understands.is_empty();
-        is_asked.then(|| understands.lacks(used)).flatten()
+        let capabilities = &self.description.capabilities;
+        let is_asked = self.status.state == NodeState::Ready && !capabilities.is_empty();
+        is_asked.then(|| capabilities.lacks(used)).flatten()
     }
 }
 
@@ -169,7 +169,8 @@ pub struct NodeDescription {
     /// authentication.
     pub addresses: Vec<SocketAddr>,
     /// Its firmware's schema capabilities.
-    pub understands: Vocabulary,
+    #[serde(rename = "understands")]
+    pub capabilities: SchemaCapabilities,
     /// Its host subnets, which cluster networks must not overlap.
     pub networks: Vec<Subnet>,
     /// Its WireGuard public key; `None` if its kernel lacks WireGuard.

@@ -93,7 +93,8 @@ impl fmt::Display for Kind {
 pub enum Rejection {
     /// The cluster is already bootstrapped.
     #[error("the cluster is already initialized")]
-    AlreadyFounded,
+    #[serde(rename = "AlreadyFounded")]
+    AlreadyBootstrapped,
     /// The object does not exist.
     #[error("{kind} {id} not found")]
     NotFound {

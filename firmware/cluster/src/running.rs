@@ -71,12 +71,12 @@ impl ClusterState {
 mod tests {
     use crate::{
         Command, DesiredState, NodeState, Replicas, TaskReport, TaskState, TaskStatus, Version,
-        sample::{apply, founded, new_task, node_id, service_id, task_id},
+        sample::{apply, bootstrapped, new_task, node_id, service_id, task_id},
     };
 
     #[test]
     fn tasks_of_lost_nodes_and_those_about_to_end_are_not_counted() {
-        let mut state = founded();
+        let mut state = bootstrapped();
         let status = TaskStatus { state: TaskState::Running, ..TaskStatus::default() };
         let runs = |task, node| Command::ReportTasks {
             node: node_id(node),

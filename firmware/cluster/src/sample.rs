@@ -141,7 +141,7 @@ pub(crate) fn admission(number: u128) -> NodeAdmission {
 pub(crate) fn cluster() -> Cluster {
     Cluster {
         id: ClusterId::from_random(42),
-        founder: node_id(1),
+        bootstrap_node: node_id(1),
         version: Version(0),
         created_at: at(0),
         updated_at: at(0),
@@ -193,13 +193,13 @@ pub(crate) fn apply_one(state: &mut ClusterState, millis: u64, command: Command)
 }
 
 /// A two-node cluster with service 7, `web`.
-pub(crate) fn founded() -> ClusterState {
+pub(crate) fn bootstrapped() -> ClusterState {
     let mut state = ClusterState::default();
     let outcomes = apply(
         &mut state,
         1_000,
         vec![
-            Command::Found { cluster: Box::new(cluster()), node: Box::new(admission(1)) },
+            Command::Bootstrap { cluster: Box::new(cluster()), node: Box::new(admission(1)) },
             Command::AdmitNode(Box::new(admission(2))),
             Command::CreateService { id: service_id(7), spec: Box::new(spec("web")) },
         ],
@@ -359,7 +359,7 @@ pub(crate) fn image(byte: u8, name: &str, named_at: u64) -> Image {
 
 /// A fully populated state whose encoding is frozen.
 pub(crate) fn full_state() -> ClusterState {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let mut pinned = admission(3);
     pinned.spec = NodeSpec {
         labels: labels(&[("room", "kitchen")]),
@@ -434,7 +434,7 @@ pub(crate) fn every_command() -> Vec<Command> {
     };
     let secrets = JoinSecrets { worker: [1; 16], manager: [2; 16] };
     vec![
-        Command::Found { cluster: Box::new(cluster()), node: Box::new(admission(1)) },
+        Command::Bootstrap { cluster: Box::new(cluster()), node: Box::new(admission(1)) },
         Command::AdmitNode(Box::new(admission(3))),
         Command::UpdateNode { id: node, version, spec: NodeSpec::default() },
         Command::RemoveNode { id: node, is_forced: true },

@@ -16,7 +16,7 @@ use crate::{
     ClientCredential, Cluster, ClusterState, Command, SecretOrConfig, AttachedContainer, Image, Network, Node, NodeId,
     OsRollout, PasswordHash, Service, ServiceId, Stack, Task, TaskId, TaskSpec, Timestamp, Version,
     Volumes,
-    format::{self, FormatError, Used, Vocabulary},
+    format::{self, FormatError, Used, SchemaCapabilities},
     index::Index,
     restore::RestoreState,
     state::registry_login::RegistryLogin,
@@ -73,11 +73,11 @@ struct Snapshot {
     notifications: Option<Arc<crate::notifications::Notifications>>,
 }
 
-impl Vocabulary {
+impl SchemaCapabilities {
     /// This firmware's vocabulary: all fields and variants of commands and state.
     pub fn own() -> &'static Self {
         // One survey of both would build a whole snapshot for each variant of each command.
-        static OWN: LazyLock<Vocabulary> =
+        static OWN: LazyLock<SchemaCapabilities> =
             LazyLock::new(|| format::survey::<Command>().union(format::survey::<Snapshot>()));
         &OWN
     }

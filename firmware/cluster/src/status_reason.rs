@@ -75,12 +75,12 @@ mod tests {
     use super::*;
     use crate::{
         Command, Version, format,
-        sample::{admission, apply_one, founded, new_task, task_id},
+        sample::{admission, apply_one, bootstrapped, new_task, task_id},
     };
 
     #[test]
     fn a_stored_reason_does_not_depend_on_the_text() {
-        let mut state = founded();
+        let mut state = bootstrapped();
         apply_one(&mut state, 2_000, new_task(1, 7, 1, None)).unwrap();
         for reason in StatusReason::ALL.map(Some) {
             let (id, error) = (task_id(1), "pulling web".to_owned());
@@ -94,8 +94,8 @@ mod tests {
 
     #[test]
     fn a_cluster_with_an_earlier_release_uses_the_text() {
-        let (mut state, mut old) = (founded(), admission(9));
-        old.description.understands = format::survey::<crate::TaskState>();
+        let (mut state, mut old) = (bootstrapped(), admission(9));
+        old.description.capabilities = format::survey::<crate::TaskState>();
         apply_one(&mut state, 2_000, Command::AdmitNode(Box::new(old))).unwrap();
         assert_eq!(state.storable_reason(Some(StatusReason::Pulling)), None);
         let status = TaskStatus { error: "pulling web".into(), ..TaskStatus::default() };

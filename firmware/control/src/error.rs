@@ -257,7 +257,7 @@ impl From<Rejection> for ControlError {
             )),
             // Docker returns 400 only for these kinds.
             Rejection::InUse { kind: Kind::Secret | Kind::Config, .. } => Self::BadRequest(message),
-            Rejection::AlreadyFounded
+            Rejection::AlreadyBootstrapped
             | Rejection::Exists { .. }
             | Rejection::PortTaken { .. }
             | Rejection::AddressTaken { .. }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bramble_cluster::{
-    Labels, MODEL_LABEL, NodeDescription, Platform, Resources, format::Vocabulary,
+    Labels, MODEL_LABEL, NodeDescription, Platform, Resources, format::SchemaCapabilities,
 };
 
 /// The mount points of procfs and sysfs.
@@ -72,7 +72,7 @@ pub fn description(
         engine_labels: labels,
         addresses: Vec::new(),
         networks: Vec::new(),
-        understands: Vocabulary::own().clone(),
+        capabilities: SchemaCapabilities::own().clone(),
         tunnel_key: None,
         authority: None,
         devices: Vec::new(),

@@ -15,7 +15,7 @@ pub enum Sign {
     /// Booting: fast blinking.
     Booting,
     /// Discovering a cluster: slow blinking.
-    Seeking,
+    Discovering,
     /// Cluster member: on.
     Member,
     /// Leader: on, with a short gap.
@@ -38,7 +38,7 @@ impl Sign {
     fn pattern(self) -> Pattern {
         match self {
             Self::Booting => Pattern::Blink(100, 100),
-            Self::Seeking => Pattern::Blink(500, 500),
+            Self::Discovering => Pattern::Blink(500, 500),
             Self::Identify => Pattern::Blink(50, 50),
             Self::Member => Pattern::On,
             Self::Leader => Pattern::Blink(1900, 100),

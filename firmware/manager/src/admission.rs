@@ -98,7 +98,7 @@ fn admission(state: &ClusterState, request: &AdmissionRequest) -> Command {
     let (node, description) = (Box::new(request.node.clone()), &request.node.description);
     let named = Command::AdmitNamedNode(node.clone(), request.name.clone());
     let is_supported = state.supports(Feature::NodeNames)
-        && description.understands.lacks(&format::used(&named)).is_none();
+        && description.capabilities.lacks(&format::used(&named)).is_none();
     let result = |command: &Command| {
         let mut state = state.clone();
         state.apply(&Entry { at: Default::default(), commands: vec![command.clone()] });

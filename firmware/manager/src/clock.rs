@@ -54,7 +54,7 @@ impl ClusterClock {
         last_entry: Timestamp,
         commands: &[Command],
     ) -> Timestamp {
-        let is_first = matches!(commands.first(), Some(Command::Found { .. }));
+        let is_first = matches!(commands.first(), Some(Command::Bootstrap { .. }));
         self.now(term, if is_first { (self.wall)() } else { last_entry })
     }
 

@@ -63,7 +63,7 @@ use tokio_util::task::AbortOnDropHandle;
 pub(crate) use self::timing::COMMIT_TIMEOUT;
 pub use self::{
     alone::AloneError,
-    error::{FoundError, StartError},
+    error::{BootstrapError, StartError},
     import::needs_import,
     locking::UnlockError,
     log::LogError,
@@ -336,9 +336,9 @@ impl Consensus {
 
     /// Bootstraps a cluster with this node as its only manager and `first` as its first commands.
     /// Can be retried after an interruption.
-    pub async fn found(&self, first: Vec<Command>) -> Result<Vec<Outcome>, FoundError> {
+    pub async fn bootstrap(&self, first: Vec<Command>) -> Result<Vec<Outcome>, BootstrapError> {
         if self.inner.state.borrow().cluster().is_some() {
-            return Err(FoundError::AlreadyMember);
+            return Err(BootstrapError::AlreadyMember);
         }
         let running = self.begin(false).await?;
         if running.log.is_empty() {
@@ -347,17 +347,17 @@ impl Consensus {
                 .raft
                 .initialize(members)
                 .await
-                .map_err(|error| FoundError::Leaderless { reason: error.to_string() })?;
+                .map_err(|error| BootstrapError::Leaderless { reason: error.to_string() })?;
         }
         let mut leadership = self.leadership();
         let is_leading = leadership.wait_for(|leadership| leadership.is_leader_here);
         match tokio::time::timeout(BOOTSTRAP_TIMEOUT, is_leading).await {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) => return Err(FoundError::Leaderless { reason: error.to_string() }),
-            Err(error) => return Err(FoundError::Leaderless { reason: error.to_string() }),
+            Ok(Err(error)) => return Err(BootstrapError::Leaderless { reason: error.to_string() }),
+            Err(error) => return Err(BootstrapError::Leaderless { reason: error.to_string() }),
         }
         if self.inner.state.borrow().cluster().is_some() {
-            return Err(FoundError::AlreadyMember);
+            return Err(BootstrapError::AlreadyMember);
         }
         Ok(self.propose(first).await?)
     }

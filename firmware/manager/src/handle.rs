@@ -8,7 +8,7 @@ use std::{
 };
 
 use bramble_cluster::{ClusterState, Command, NodeId, Outcome, Peer, Timestamp, UnlockKey, SensorReadings};
-use bramble_peering::{Founding, PeerStream, Peering, Protocol};
+use bramble_peering::{ClusterDraft, PeerStream, Peering, Protocol};
 use bramble_planner::why::Decision;
 use bramble_threads::JoinSet;
 use tokio::{
@@ -20,7 +20,7 @@ use tokio::{
 use crate::{
     Leadership, admission,
     consensus::{
-        AloneError, Consensus, ConsensusConfig, FoundError, LogError, ProposeError, StartError,
+        AloneError, Consensus, ConsensusConfig, BootstrapError, LogError, ProposeError, StartError,
         UnlockError, VotersError,
     },
     consensus_handle::ConsensusHandle,
@@ -43,10 +43,10 @@ const OWN_SESSION_BYTES: usize = 256 * 1024;
 
 /// Why bootstrapping a cluster failed.
 #[derive(Debug, thiserror::Error)]
-pub enum FoundingError {
+pub enum BootstrapClusterError {
     /// The Raft log could not be initialized.
     #[error("cannot initialize the Raft log")]
-    Consensus(#[from] FoundError),
+    Consensus(#[from] BootstrapError),
     /// The first command was rejected.
     #[error("the cluster's first command was rejected")]
     Rejected(#[source] bramble_cluster::Rejection),
@@ -186,13 +186,13 @@ impl Manager {
         self.consensus.hand_over(successor).await
     }
 
-    /// Commits a single-node cluster prepared by [`Peering::draft_founding`]. The caller must then
+    /// Commits a single-node cluster prepared by [`Peering::draft_cluster`]. The caller must then
     /// install the membership.
-    pub async fn found(&self, draft: Founding) -> Result<(), FoundingError> {
-        let Founding { cluster, node } = draft;
-        let command = Command::Found { cluster: Box::new(cluster), node: Box::new(node) };
-        for outcome in self.consensus.found(vec![command]).await? {
-            outcome.map_err(FoundingError::Rejected)?;
+    pub async fn bootstrap(&self, draft: ClusterDraft) -> Result<(), BootstrapClusterError> {
+        let ClusterDraft { cluster, node } = draft;
+        let command = Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(node) };
+        for outcome in self.consensus.bootstrap(vec![command]).await? {
+            outcome.map_err(BootstrapClusterError::Rejected)?;
         }
         Ok(())
     }

@@ -37,5 +37,5 @@ mod locking;
 mod membership;
 
 pub use bramble_peering::{BoxedStream, Dial, DiskKey};
-pub use handle::{FoundingError, Manager};
+pub use handle::{BootstrapClusterError, Manager};
 pub use leadership::Leadership;

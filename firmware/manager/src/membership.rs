@@ -38,7 +38,7 @@ async fn reconcile_within(
                 end_dissolving(consensus, &member).await;
             }
         }
-        None if !consensus.is_dormant() => end_founding(timeout, consensus, peering).await?,
+        None if !consensus.is_dormant() => end_bootstrap(timeout, consensus, peering).await?,
         _ => {}
     }
     Ok(())
@@ -59,7 +59,7 @@ async fn end_dissolving(consensus: &Consensus, member: &Member) {
 
 /// Completes an interrupted bootstrap, which left a log but no membership. Installs the membership
 /// if the log contains a cluster. Otherwise deletes the log, so that discovery restarts.
-async fn end_founding(
+async fn end_bootstrap(
     timeout: Duration,
     consensus: &Consensus,
     peering: &Peering,
@@ -107,7 +107,7 @@ mod tests {
     use std::{net::Ipv4Addr, path::Path};
 
     use bramble_cluster::{Command, NodeDescription, Peer, Timestamp};
-    use bramble_peering::{ClusterKey, Discovery, Founding, PeeringConfig};
+    use bramble_peering::{ClusterKey, Discovery, ClusterDraft, PeeringConfig};
 
     use super::*;
     use crate::handle::consensus_config;
@@ -132,10 +132,10 @@ mod tests {
     async fn a_slow_replay_is_not_mistaken_for_an_interrupted_bootstrap() {
         let folder = tempfile::tempdir().expect("a directory");
         let (consensus, peering) = board(folder.path()).await;
-        let Founding { cluster, node } = peering.draft_founding().expect("a draft");
+        let ClusterDraft { cluster, node } = peering.draft_cluster().expect("a draft");
         let id = cluster.id;
-        let command = Command::Found { cluster: Box::new(cluster), node: Box::new(node) };
-        consensus.found(vec![command]).await.expect("founded");
+        let command = Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(node) };
+        consensus.bootstrap(vec![command]).await.expect("founded");
         consensus.shutdown().await;
         drop(consensus);
         peering.shut_down().await;
@@ -154,9 +154,9 @@ mod tests {
         for successor in [None, Some(NodeId::from_random(2))] {
             let folder = tempfile::tempdir().unwrap();
             let (consensus, peering) = board(folder.path()).await;
-            let Founding { cluster, node } = peering.draft_founding().unwrap();
-            let command = Command::Found { cluster: Box::new(cluster), node: Box::new(node) };
-            consensus.found(vec![command]).await.unwrap();
+            let ClusterDraft { cluster, node } = peering.draft_cluster().unwrap();
+            let command = Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(node) };
+            consensus.bootstrap(vec![command]).await.unwrap();
             reconcile(&consensus, &peering).await.unwrap();
             let addresses = vec![(Ipv4Addr::LOCALHOST, 1).into()];
             peering.directory().set_managers(&[Peer { id: consensus.node(), addresses }]);

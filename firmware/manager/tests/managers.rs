@@ -186,15 +186,15 @@ async fn cluster(folder: &Path, raft: &Handle) -> Vec<Board> {
     for number in 0..3 {
         boards.push(Board::start_on(&folder.join(number.to_string()), raft.clone()).await);
     }
-    let draft = boards[0].peering.draft_founding().expect("a draft");
+    let draft = boards[0].peering.draft_cluster().expect("a draft");
     let cluster = draft.cluster.clone();
-    boards[0].manager.found(draft).await.expect("founded");
+    boards[0].manager.bootstrap(draft).await.expect("founded");
     boards[0].peering.adopt(&cluster).expect("a member");
-    let founder = boards[0].peer();
+    let bootstrap_node = boards[0].peer();
     until("the first node admits others", || leadership(&boards[0]).is_leader_here).await;
     for board in &boards[1..] {
-        board.peering.join(&founder).await.expect("the node joins");
-        board.peering.directory().set_managers(std::slice::from_ref(&founder));
+        board.peering.join(&bootstrap_node).await.expect("the node joins");
+        board.peering.directory().set_managers(std::slice::from_ref(&bootstrap_node));
     }
     // Nodes do not advertise loopback addresses.
     for board in &boards {
@@ -262,11 +262,11 @@ async fn an_interrupted_merge_completes_at_the_next_start() {
     let folder = TempDir::new().expect("a directory");
     let (kept, given_up) = (folder.path().join("kept"), folder.path().join("given up"));
     let (kept, board) = (Board::start(&kept).await, Board::start(&given_up).await);
-    for founder in [&kept, &board] {
-        let draft = founder.peering.draft_founding().expect("a draft");
+    for bootstrap_node in [&kept, &board] {
+        let draft = bootstrap_node.peering.draft_cluster().expect("a draft");
         let cluster = draft.cluster.clone();
-        founder.manager.found(draft).await.expect("founded");
-        founder.peering.adopt(&cluster).expect("a member");
+        bootstrap_node.manager.bootstrap(draft).await.expect("founded");
+        bootstrap_node.peering.adopt(&cluster).expect("a member");
     }
     until("the other cluster admits nodes", || leadership(&kept).is_leader_here).await;
     let place = board.peering.ask_for_place(&kept.peer()).await.expect("a membership");
@@ -288,9 +288,9 @@ async fn an_interrupted_merge_completes_at_the_next_start() {
 async fn a_certificate_alone_does_not_grant_membership() {
     let folder = TempDir::new().expect("a directory");
     let manager = Board::start(&folder.path().join("manager")).await;
-    let draft = manager.peering.draft_founding().expect("a draft");
+    let draft = manager.peering.draft_cluster().expect("a draft");
     let cluster = draft.cluster.clone();
-    manager.manager.found(draft).await.expect("founded");
+    manager.manager.bootstrap(draft).await.expect("founded");
     manager.peering.adopt(&cluster).expect("a member");
     until("the manager admits nodes", || leadership(&manager).is_leader_here).await;
 

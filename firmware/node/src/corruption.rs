@@ -120,7 +120,7 @@ fn quarantine(data_dir: &Path, paths: &[&str]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use bramble_cluster::format::Vocabulary;
+    use bramble_cluster::format::SchemaCapabilities;
     use bramble_host::update::Ledger;
     use bramble_manager::consensus::SnapshotError;
     use bramble_peering::{IdentityError, StartError};
@@ -175,8 +175,8 @@ mod tests {
             let intact = fs::read(data.join(file)).unwrap();
             for corrupt in [&vec![0xa5; intact.len()][..], &intact[..intact.len() / 3], b""] {
                 fs::write(data.join(file), corrupt).unwrap();
-                let (_, vocabulary) = start(data, true, &warnings, read).await.unwrap();
-                assert_eq!(vocabulary, *Vocabulary::own());
+                let (_, capabilities) = start(data, true, &warnings, read).await.unwrap();
+                assert_eq!(capabilities, *SchemaCapabilities::own());
                 let texts = warnings.texts();
                 let expected = format!("corrupt file {file}:");
                 assert!(matches!(&texts[..], [it] if it.contains(&expected)), "{texts:?}");

@@ -16,9 +16,9 @@ use bramble_cluster::{ClusterId, ClusterState, NodeId, chain};
 use bramble_config::ClusterConfig;
 use bramble_manager::Manager;
 use bramble_peering::{
-    Founding, JoinError, JoinRefusal, JoinToken, MemberStatus, Neighbours, Peering,
+    ClusterDraft, JoinError, JoinRefusal, JoinToken, MemberStatus, Neighbours, Peering,
 };
-use bramble_planner::founding::{self, ClusterFacts, ClusterStatus, FoundingStep, Neighbour};
+use bramble_planner::bootstrap::{self, ClusterFacts, ClusterStatus, BootstrapStep, Neighbour};
 use tokio::{
     sync::{mpsc, watch},
     time::{sleep, timeout},
@@ -191,8 +191,8 @@ impl Discovery {
             let status = self.status(leaderless_since);
             let considered = self.consider(&found, began);
             let me = self.peering.node_id();
-            let step = founding::decide(me, &status, began.elapsed(), &considered);
-            self.set_merging(matches!(step, FoundingStep::Dissolve { .. }));
+            let step = bootstrap::decide(me, &status, began.elapsed(), &considered);
+            self.set_merging(matches!(step, BootstrapStep::Dissolve { .. }));
             let pause = self.carry_out(step, &found, began).await?;
             tokio::select! {
                 Ok(()) = neighbours.changed() => {}
@@ -227,18 +227,18 @@ impl Discovery {
     /// Carries out a step and returns the time until the next.
     async fn carry_out(
         &mut self,
-        step: FoundingStep,
+        step: BootstrapStep,
         found: &Neighbours,
         began: Instant,
     ) -> Result<Duration, DiscoveryError> {
         match step {
-            FoundingStep::Wait { until } => Ok(until.saturating_sub(began.elapsed())),
-            FoundingStep::Join { via, cluster } => self.join(via, cluster, found).await,
-            FoundingStep::Found => {
+            BootstrapStep::Wait { until } => Ok(until.saturating_sub(began.elapsed())),
+            BootstrapStep::Join { via, cluster } => self.join(via, cluster, found).await,
+            BootstrapStep::Bootstrap => {
                 self.bootstrap(self.draft()?).await?;
                 Ok(POLL_INTERVAL)
             }
-            FoundingStep::Stay { rivals } => {
+            BootstrapStep::Stay { rivals } => {
                 if rivals != self.rivals {
                     for rival in &rivals {
                         warn!(%rival, "another active cluster uses the same cluster key and cannot be \
@@ -248,18 +248,18 @@ impl Discovery {
                 }
                 Ok(POLL_INTERVAL)
             }
-            FoundingStep::Dissolve { via, into } => self.merge(via, into, found).await,
+            BootstrapStep::Dissolve { via, into } => self.merge(via, into, found).await,
         }
     }
 
-    fn draft(&self) -> Result<Founding, DiscoveryError> {
-        self.peering.draft_founding().map_err(failed_to("bootstrap a cluster"))
+    fn draft(&self) -> Result<ClusterDraft, DiscoveryError> {
+        self.peering.draft_cluster().map_err(failed_to("bootstrap a cluster"))
     }
 
-    async fn bootstrap(&self, draft: Founding) -> Result<(), DiscoveryError> {
+    async fn bootstrap(&self, draft: ClusterDraft) -> Result<(), DiscoveryError> {
         info!(cluster = %draft.cluster.id, "bootstrapping a cluster");
         let cluster = draft.cluster.clone();
-        self.manager.found(draft).await.map_err(failed_to("bootstrap a cluster"))?;
+        self.manager.bootstrap(draft).await.map_err(failed_to("bootstrap a cluster"))?;
         self.peering.adopt(&cluster).map_err(failed_to("bootstrap a cluster"))
     }
 
@@ -331,14 +331,14 @@ impl Discovery {
     fn status(&self, leaderless_since: Option<Instant>) -> ClusterStatus {
         let membership = self.peering.membership();
         let membership = membership.borrow();
-        let Some(member) = membership.member() else { return ClusterStatus::Seeking };
+        let Some(member) = membership.member() else { return ClusterStatus::Discovering };
         let state = self.manager.state().borrow().clone();
         let leadership = self.manager.leadership().borrow().clone();
         ClusterStatus::Member {
             // The announced values, so that both clusters compare the same facts.
             cluster: ClusterFacts {
                 id: member.cluster,
-                founded_at: member.founded_at,
+                bootstrapped_at: member.bootstrapped_at,
                 // Only a used cluster can be locked.
                 is_used: state.is_used() || self.manager.is_locked(),
             },
@@ -357,7 +357,7 @@ impl Discovery {
             let considered = Neighbour {
                 cluster: cluster.map(|cluster| ClusterFacts {
                     id: cluster.id,
-                    founded_at: cluster.founded_at,
+                    bootstrapped_at: cluster.bootstrapped_at,
                     // Only a manager knows this, so the planner ignores the value of a worker.
                     is_used: cluster.is_used,
                 }),

@@ -49,6 +49,6 @@ fn sign(is_member: bool, is_leader: bool, has_warnings: bool) -> Sign {
         (true, ..) => Sign::Fault,
         (_, true, true) => Sign::Leader,
         (_, true, false) => Sign::Member,
-        (_, false, _) => Sign::Seeking,
+        (_, false, _) => Sign::Discovering,
     }
 }

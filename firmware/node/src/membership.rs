@@ -13,7 +13,7 @@ use bramble_manager::{
     Manager,
     consensus::{AloneError, UnlockError},
 };
-use bramble_peering::{Applicant, JoinError, JoinToken, Membership as Known, Peering};
+use bramble_peering::{PendingNode, JoinError, JoinToken, Membership as Known, Peering};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{CurrentAgent, discovery::Request, failed, leave};
@@ -44,13 +44,13 @@ impl Membership for NodeMembership {
     fn state(&self) -> MembershipState {
         match *self.peering.membership().borrow() {
             Known::Member(_) => MembershipState::Member,
-            Known::Seeking if self.discovers => MembershipState::Discovering,
-            Known::Seeking => MembershipState::Standalone,
+            Known::Discovering if self.discovers => MembershipState::Discovering,
+            Known::Discovering => MembershipState::Standalone,
         }
     }
 
-    fn applicants(&self) -> Vec<Applicant> {
-        self.peering.applicants()
+    fn pending_nodes(&self) -> Vec<PendingNode> {
+        self.peering.pending_nodes()
     }
 
     fn consent(&self, key: Digest, name: &str) -> bool {
@@ -82,7 +82,7 @@ impl Membership for NodeMembership {
         }
     }
 
-    async fn found(&self, spec: ClusterSpec, availability: Availability) -> Result<(), NodeError> {
+    async fn bootstrap(&self, spec: ClusterSpec, availability: Availability) -> Result<(), NodeError> {
         let (done, result) = oneshot::channel();
         // If discovery has stopped, `done` is dropped.
         let _ = self.requests.send(Request::Bootstrap { spec, availability, done }).await;

@@ -18,7 +18,7 @@ use std::{
 
 use async_trait::async_trait;
 use bramble_api_types::os::{OsFailure, OsProgress, OsStatus};
-use bramble_cluster::{chain, format::Vocabulary};
+use bramble_cluster::{chain, format::SchemaCapabilities};
 use bramble_control::{
     NodeError,
     operating_system::{Archive, OperatingSystem, Power},
@@ -235,7 +235,7 @@ impl LocalOs {
         let (slot, mut card) = self.open()?;
         card.commit(slot).map_err(failed)?;
         capabilities::commit(&self.data_dir);
-        self.peering.set_vocabulary(Vocabulary::own().clone());
+        self.peering.set_capabilities(SchemaCapabilities::own().clone());
         let mut ledger = Ledger::read(&self.data_dir);
         ledger.kept();
         ledger.write(&self.data_dir).map_err(failed)?;

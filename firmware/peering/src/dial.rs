@@ -23,7 +23,7 @@ use crate::{
     Directory, Instance, MembershipError, NodeCertificate, PeerStream, Protocol, Refusal,
     connection::{
         frame::{self, ReceiveError, SendError},
-        member_list::Standing,
+        member_list::MembershipState,
         table::ConnectionTable,
     },
     hello::{GREETING_BYTES, Greeting, HANDSHAKE_TIMEOUT, Introduction, Reception},
@@ -210,11 +210,11 @@ impl Dialer {
         let shown = shown.and_then(|shown| NodeCertificate::read(chain::first(&shown)).ok());
         let shown = shown.ok_or(AttemptError::Impostor)?;
         let has_run_out = shown.has_run_out(self.trust.clock().now());
-        match self.connections.standing(shown.node, shown.public_key.digest()) {
-            Standing::Member | Standing::Unheard => Ok(()),
-            Standing::Removed | Standing::Impostor => Err(AttemptError::Impostor),
-            Standing::Unknown if has_run_out => Err(AttemptError::RanOut),
-            Standing::Unknown => Ok(()),
+        match self.connections.membership_state(shown.node, shown.public_key.digest()) {
+            MembershipState::Member | MembershipState::Unheard => Ok(()),
+            MembershipState::Removed | MembershipState::Impostor => Err(AttemptError::Impostor),
+            MembershipState::Unknown if has_run_out => Err(AttemptError::RanOut),
+            MembershipState::Unknown => Ok(()),
         }
     }
 

@@ -147,7 +147,7 @@ impl Mdns {
             tag: self.key.tag(),
             cluster: membership.member().map(|member| ClusterFacts {
                 id: member.cluster,
-                founded_at: member.founded_at,
+                bootstrapped_at: member.bootstrapped_at,
                 is_used: status.is_used,
                 is_manager: status.is_manager,
             }),

@@ -7,7 +7,7 @@
 //! one. A node without credentials waits for the administrator's approval and trusts the first
 //! cluster that grants it.
 
-pub(crate) mod applicants;
+pub(crate) mod pending_nodes;
 pub(crate) mod messages;
 pub(crate) mod server;
 
@@ -241,7 +241,7 @@ async fn ask_one(
             (proof, Reply::Elsewhere(managers, address))
         }
         Answer::Admitted(admitted) => {
-            let Admitted { proof, cluster, founded_at, certificate, authority, managers, at } =
+            let Admitted { proof, cluster, bootstrapped_at, certificate, authority, managers, at } =
                 *admitted;
             // The peer must belong to the cluster that it admits this node to.
             let shown = certificate::shown(stream.get_ref().1);
@@ -252,7 +252,7 @@ async fn ask_one(
             let managers = with(managers, shown.node, address);
             (
                 proof,
-                Reply::Admitted(Member { cluster, founded_at, authority, certificate, managers }),
+                Reply::Admitted(Member { cluster, bootstrapped_at, authority, certificate, managers }),
             )
         }
     };
@@ -384,9 +384,9 @@ impl Renewal {
         let trust = &self.dialer.trust;
         let description = self.description.current();
         let here = self.server.renew_here(description.clone(), self.dialer.listen).await;
-        if let Some(Ok(Admission { cluster, founded_at, authority, certificate })) = here {
+        if let Some(Ok(Admission { cluster, bootstrapped_at, authority, certificate })) = here {
             let managers = member.managers.clone();
-            let renewed = Member { cluster, founded_at, authority, certificate, managers };
+            let renewed = Member { cluster, bootstrapped_at, authority, certificate, managers };
             return trust.enter(renewed).map_err(JoinError::Membership);
         }
         let mut last_error = JoinError::NotMember;

@@ -1,8 +1,8 @@
 //! Node discovery, authentication and connections.
 //!
 //! This crate owns the node's identity, its cluster membership, the peer port and mDNS. It does not
-//! decide when to join or bootstrap: `planner::founding` does, and its caller watches
-//! [`Peering::neighbours`] and calls [`Peering::join`], [`Peering::draft_founding`] or
+//! decide when to join or bootstrap: `planner::bootstrap` does, and its caller watches
+//! [`Peering::neighbours`] and calls [`Peering::join`], [`Peering::draft_cluster`] or
 //! [`Peering::leave`]. Nor does it run consensus: the manager takes [`Peering::admissions`] and
 //! admits nodes.
 //!
@@ -100,11 +100,11 @@ pub use discovery::{
 };
 pub use join::{
     ANSWER_TIMEOUT, JoinError,
-    applicants::Applicant,
+    pending_nodes::PendingNode,
     messages::{JoinMethod, JoinRefusal},
     server::{Admission, AdmissionRequest},
 };
-pub use peering::{FoundError, Founding, Peering, Place};
+pub use peering::{BootstrapError, ClusterDraft, Peering, Place};
 pub use problems::Problem;
 pub use protocol::Protocol;
 pub use pulse::Pulse;

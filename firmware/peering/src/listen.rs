@@ -28,7 +28,7 @@ use crate::{
     connection::{
         frame::{self, ReceiveError, SendError},
         handshake_limit::{HandshakeLimit, HandshakePermit, Origin},
-        member_list::Standing,
+        member_list::MembershipState,
     },
     dial::Dialer,
     hello::{GREETING_BYTES, Greeting, HANDSHAKE_TIMEOUT, Introduction, Reception},
@@ -64,7 +64,7 @@ enum AcceptError {
     #[error("unknown protocol")]
     UnknownProtocol,
     #[error("this node is not a member of a cluster")]
-    Seeking,
+    Discovering,
     #[error("no certificate")]
     NoCertificate,
     #[error("no handshake received")]
@@ -148,7 +148,7 @@ impl Listener {
         let stream = match attended.unwrap_or(Err(AcceptError::TimedOut)) {
             Ok(agreed) => agreed,
             Err(error) => {
-                if !matches!(error, AcceptError::Seeking) {
+                if !matches!(error, AcceptError::Discovering) {
                     permit.failed(Instant::now());
                 }
                 return report(from, &error);
@@ -178,7 +178,7 @@ impl Listener {
         protocol: Protocol,
         start: StartHandshake<TcpStream>,
     ) -> Result<TlsStream<TcpStream>, AcceptError> {
-        let config = self.dialer.trust.server(protocol).ok_or(AcceptError::Seeking)?;
+        let config = self.dialer.trust.server(protocol).ok_or(AcceptError::Discovering)?;
         let stream = start.into_stream(config).await.map_err(AcceptError::Tls)?;
         protocol.prepare(stream.get_ref().0).map_err(AcceptError::Tcp)?;
         Ok(stream)
@@ -192,7 +192,7 @@ impl Listener {
         protocol: Protocol,
     ) -> Result<(), AcceptError> {
         let Dialer { trust, directory, connections, .. } = &self.dialer;
-        let member = trust.member().ok_or(AcceptError::Seeking)?;
+        let member = trust.member().ok_or(AcceptError::Discovering)?;
         let shown = certificate::shown(stream.get_ref().1).ok_or(AcceptError::NoCertificate)?;
         let certificate = NodeCertificate::verify(&shown, &member.authority)
             .map_err(|_| AcceptError::NoCertificate)?;
@@ -237,16 +237,16 @@ impl Listener {
         let has_run_out = shown.has_run_out(trust.clock().now());
         // Raft vets unknown nodes itself, because a partitioned manager may learn of new members
         // only from one of them.
-        let standing = match protocol {
-            Protocol::Raft => connections.standing(shown.node, key),
-            _ => connections.settled_standing(shown.node, key).await,
+        let membership_state = match protocol {
+            Protocol::Raft => connections.membership_state(shown.node, key),
+            _ => connections.settled_membership_state(shown.node, key).await,
         };
-        match standing {
-            Standing::Member => Ok(()),
-            Standing::Removed => Err(Refusal::Removed),
-            Standing::Unheard if !has_run_out => Ok(()),
-            Standing::Unknown if protocol == Protocol::Raft && !has_run_out => Ok(()),
-            Standing::Impostor | Standing::Unheard | Standing::Unknown => Err(Refusal::Unknown),
+        match membership_state {
+            MembershipState::Member => Ok(()),
+            MembershipState::Removed => Err(Refusal::Removed),
+            MembershipState::Unheard if !has_run_out => Ok(()),
+            MembershipState::Unknown if protocol == Protocol::Raft && !has_run_out => Ok(()),
+            MembershipState::Impostor | MembershipState::Unheard | MembershipState::Unknown => Err(Refusal::Unknown),
         }
     }
 }

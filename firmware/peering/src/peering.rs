@@ -10,7 +10,7 @@ use std::{
 
 use bramble_cluster::{
     Cluster, ClusterId, Digest, JoinSecrets, MappedAuthority, NodeAdmission, NodeDescription,
-    NodeId, NodeSpec, Peer, Version, format::Vocabulary,
+    NodeId, NodeSpec, Peer, Version, format::SchemaCapabilities,
 };
 use bramble_threads::JoinSet;
 use tokio::{
@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use crate::{
-    Admission, AdmissionRequest, Applicant, Clock, ClusterKey, ConnectError, Directory, DiskKey,
+    Admission, AdmissionRequest, PendingNode, Clock, ClusterKey, ConnectError, Directory, DiskKey,
     Instance, JoinError, JoinRefusal, JoinToken, Member, MemberList, MemberStatus, Membership,
     MembershipError, Neighbours, PeerStream, Problem, Protocol,
     connection::member_list::MembersFile,
@@ -27,7 +27,7 @@ use crate::{
     discovery::interfaces::OwnDescription,
     join::{
         self, Credential,
-        applicants::{MAC_LABEL, SERIAL_LABEL},
+        pending_nodes::{MAC_LABEL, SERIAL_LABEL},
         server::JoinServer,
     },
     listen::IncomingQueues,
@@ -40,7 +40,7 @@ use crate::{
 
 /// Bootstrapping a cluster failed.
 #[derive(Debug, thiserror::Error)]
-pub enum FoundError {
+pub enum BootstrapError {
     /// This node is already a member of a cluster.
     #[error("this node is already a member of a cluster")]
     AlreadyMember,
@@ -57,7 +57,7 @@ pub enum FoundError {
 
 /// A proposed cluster: the content of its first log entry.
 #[derive(Debug, Clone)]
-pub struct Founding {
+pub struct ClusterDraft {
     /// The cluster, with a generated CA and secrets.
     pub cluster: Cluster,
     /// This node, the first member.
@@ -177,8 +177,8 @@ impl Peering {
     }
 
     /// Sets the schema capabilities that this node advertises.
-    pub fn set_vocabulary(&self, understands: Vocabulary) {
-        self.0.description.set_vocabulary(understands);
+    pub fn set_capabilities(&self, capabilities: SchemaCapabilities) {
+        self.0.description.set_capabilities(capabilities);
     }
 
     /// Sets the addresses that a witness advertises. Other nodes detect theirs.
@@ -213,7 +213,7 @@ impl Peering {
 
     /// Joins a neighbour's cluster with the cluster key or the administrator's approval.
     pub async fn join(&self, peer: &Peer) -> Result<(), JoinError> {
-        self.check_seeking()?;
+        self.check_discovering()?;
         let place = self.ask_for_place(peer).await?;
         self.take_place(place)
     }
@@ -250,7 +250,7 @@ impl Peering {
         token: &JoinToken,
         addresses: &[SocketAddr],
     ) -> Result<(), JoinError> {
-        self.check_seeking()?;
+        self.check_discovering()?;
         let place = self.ask_by_token(token, addresses).await?;
         self.take_place(place)
     }
@@ -266,7 +266,7 @@ impl Peering {
         self.ask(Credential::Token(token.clone()), peer).await
     }
 
-    fn check_seeking(&self) -> Result<(), JoinError> {
+    fn check_discovering(&self) -> Result<(), JoinError> {
         match self.0.dialer.trust.member() {
             None => Ok(()),
             Some(_) => Err(JoinError::AlreadyMember),
@@ -295,22 +295,22 @@ impl Peering {
     }
 
     /// Prepares a new cluster with this node as its first member, without changing any state.
-    /// Commit it as `Command::Found`, then call [`Peering::adopt`].
-    pub fn draft_founding(&self) -> Result<Founding, FoundError> {
+    /// Commit it as `Command::Bootstrap`, then call [`Peering::adopt`].
+    pub fn draft_cluster(&self) -> Result<ClusterDraft, BootstrapError> {
         if self.0.dialer.trust.member().is_some() {
-            return Err(FoundError::AlreadyMember);
+            return Err(BootstrapError::AlreadyMember);
         }
-        let id = ClusterId::from_random(identity::draw().ok_or(FoundError::Randomness)?);
+        let id = ClusterId::from_random(identity::draw().ok_or(BootstrapError::Randomness)?);
         let now = self.clock().now();
         let cluster = Cluster {
             id,
-            founder: self.node_id(),
+            bootstrap_node: self.node_id(),
             version: Version::default(),
             created_at: now,
             updated_at: now,
             spec: Default::default(),
-            authority: authority::create(id).map_err(FoundError::Authority)?,
-            join_secrets: authority::draw_join_secrets().map_err(FoundError::Authority)?,
+            authority: authority::create(id).map_err(BootstrapError::Authority)?,
+            join_secrets: authority::draw_join_secrets().map_err(BootstrapError::Authority)?,
             former_authorities: Vec::new(),
             unlock_key: None,
         };
@@ -320,21 +320,21 @@ impl Peering {
             description: self.reported_description().for_admission(),
             key: self.0.dialer.trust.identity().public_key().digest(),
         };
-        Ok(Founding { cluster, node })
+        Ok(ClusterDraft { cluster, node })
     }
 
     /// Issues this node a membership with the cluster's CA key. Used at bootstrap, and by a manager
     /// that has a log but no membership file. Pass the cluster from the applied state, because its
     /// creation time is announced.
-    pub fn adopt(&self, cluster: &Cluster) -> Result<(), FoundError> {
+    pub fn adopt(&self, cluster: &Cluster) -> Result<(), BootstrapError> {
         let trust = &self.0.dialer.trust;
         let (node, key) = (self.node_id(), trust.identity().public_key());
         let lifetime = cluster.spec.certificate_lifetime.unwrap_or(CERTIFICATE_LIFETIME);
         let issued = Admission::issue(cluster, node, key, self.clock().now(), lifetime);
-        let Admission { cluster, founded_at, authority, certificate } =
-            issued.map_err(FoundError::Authority)?;
-        let member = Member { cluster, founded_at, authority, certificate, managers: Vec::new() };
-        trust.enter(member).map_err(FoundError::Membership)
+        let Admission { cluster, bootstrapped_at, authority, certificate } =
+            issued.map_err(BootstrapError::Authority)?;
+        let member = Member { cluster, bootstrapped_at, authority, certificate, managers: Vec::new() };
+        trust.enter(member).map_err(BootstrapError::Membership)
     }
 
     /// Leaves the cluster, or dissolves an unused one. Closes all connections and restarts
@@ -428,18 +428,18 @@ impl Peering {
     }
 
     /// Lists the nodes that have asked this node to join without credentials.
-    pub fn applicants(&self) -> Vec<Applicant> {
-        self.0.join_server.applicants().list(Instant::now())
+    pub fn pending_nodes(&self) -> Vec<PendingNode> {
+        self.0.join_server.pending_nodes().list(Instant::now())
     }
 
     /// Approves the next request of the pending node with this key. Returns whether it exists.
     pub fn consent(&self, key: Digest, name: &str) -> bool {
-        self.0.join_server.applicants().consent(key, name, Instant::now())
+        self.0.join_server.pending_nodes().consent(key, name, Instant::now())
     }
 
     /// Asks the pending node with this key to blink its LED.
     pub fn blink(&self, key: Digest) {
-        self.0.join_server.applicants().blink(key);
+        self.0.join_server.pending_nodes().blink(key);
     }
 
     /// Waits until a cluster asks this node to blink its LED.

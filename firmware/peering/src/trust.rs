@@ -45,7 +45,7 @@ const MEMBERSHIP_FILE: &str = "membership";
 pub enum Membership {
     /// The node is discovering or bootstrapping a cluster.
     #[default]
-    Seeking,
+    Discovering,
     /// The node belongs to a cluster.
     Member(Arc<Member>),
 }
@@ -54,7 +54,7 @@ impl Membership {
     /// The membership, if there is one.
     pub fn member(&self) -> Option<&Arc<Member>> {
         match self {
-            Self::Seeking => None,
+            Self::Discovering => None,
             Self::Member(member) => Some(member),
         }
     }
@@ -66,7 +66,7 @@ pub struct Member {
     /// The cluster ID.
     pub cluster: ClusterId,
     /// When the cluster was bootstrapped.
-    pub founded_at: Timestamp,
+    pub bootstrapped_at: Timestamp,
     /// The CA certificate in DER, followed by those of previous CAs that are still trusted.
     pub authority: Vec<u8>,
     /// This node's certificate in DER, followed by cross-signed certificates from previous CAs.
@@ -134,7 +134,7 @@ impl Trust {
     ) -> Result<Self, MembershipError> {
         let file = MembershipFile::new(directory);
         let loaded = file.load();
-        let (membership, _) = watch::channel(Membership::Seeking);
+        let (membership, _) = watch::channel(Membership::Discovering);
         let provider = Arc::new(ring::default_provider());
         let servers = Mutex::new(None);
         let authority = watch::Sender::default();
@@ -265,7 +265,7 @@ impl Trust {
     pub(crate) fn leave(&self) -> Result<(), MembershipError> {
         self.0.file.remove().map_err(MembershipError::Store)?;
         *self.servers() = None;
-        self.0.membership.send_replace(Membership::Seeking);
+        self.0.membership.send_replace(Membership::Discovering);
         Ok(())
     }
 
@@ -401,7 +401,8 @@ fn finish(mut config: ClientConfig, protocol: Protocol) -> ClientConfig {
 enum Stored {
     V1 {
         cluster: ClusterId,
-        founded_at: Timestamp,
+        #[serde(rename = "founded_at")]
+        bootstrapped_at: Timestamp,
         authority: Vec<u8>,
         certificate: Vec<u8>,
         managers: Vec<Peer>,
@@ -419,17 +420,17 @@ impl MembershipFile {
 
     pub(crate) fn load(&self) -> Result<Option<Member>, StoreError> {
         let Some(bytes) = private_file::read(&self.0)? else { return Ok(None) };
-        let Stored::V1 { cluster, founded_at, authority, certificate, managers } =
+        let Stored::V1 { cluster, bootstrapped_at, authority, certificate, managers } =
             postcard::from_bytes(&bytes)
                 .map_err(|_| StoreError::Damaged { path: self.0.clone() })?;
-        Ok(Some(Member { cluster, founded_at, authority, certificate, managers }))
+        Ok(Some(Member { cluster, bootstrapped_at, authority, certificate, managers }))
     }
 
     pub(crate) fn save(&self, member: &Member) -> Result<(), StoreError> {
-        let Member { cluster, founded_at, authority, certificate, managers } = member.clone();
+        let Member { cluster, bootstrapped_at, authority, certificate, managers } = member.clone();
         private_file::save(
             &self.0,
-            &Stored::V1 { cluster, founded_at, authority, certificate, managers },
+            &Stored::V1 { cluster, bootstrapped_at, authority, certificate, managers },
         )
     }
 
@@ -448,7 +449,7 @@ mod tests {
     fn the_disk_format_is_stable() -> anyhow::Result<()> {
         let member = Member {
             cluster: ClusterId::from_random(5),
-            founded_at: Timestamp::from_millis(9),
+            bootstrapped_at: Timestamp::from_millis(9),
             authority: vec![1, 2],
             certificate: vec![3],
             managers: vec![Peer {

@@ -19,7 +19,7 @@ use bramble_cluster::{
     EndpointSpec, Entry, JoinSecrets, Labels, Mount, MountKind, NetworkId, NetworkSpec,
     NodeAdmission, NodeDescription, NodeId, NodeSpec, ServiceId, ServiceMode, ServiceSpec,
     SpreadPreference, SubnetSpec, TaskReport, TaskSpec, TaskState, TaskStatus, Timestamp,
-    UpdateConfig, Version, VolumeCommand, VolumeCopy, VolumeId, VolumeReport, format::Vocabulary,
+    UpdateConfig, Version, VolumeCommand, VolumeCopy, VolumeId, VolumeReport, format::SchemaCapabilities,
 };
 use bramble_planner::{Contact, Heard, Planner};
 
@@ -137,7 +137,7 @@ impl Leader {
         (leader.heard.leader, leader.heard.voters) = (first.id, [first.id].into());
         let cluster = Cluster {
             id: ClusterId::from_random(1),
-            founder: first.id,
+            bootstrap_node: first.id,
             spec: ClusterSpec::default(),
             version: Version(0),
             created_at: leader.now,
@@ -161,7 +161,7 @@ impl Leader {
             ..NetworkSpec::default()
         };
         leader.apply(vec![
-            Command::Found { cluster: Box::new(cluster), node: first },
+            Command::Bootstrap { cluster: Box::new(cluster), node: first },
             Command::CreateNetwork { id: NetworkId::from_random(1), spec: Box::new(ingress) },
         ]);
         leader.apply((2..=boards).map(board).map(Command::AdmitNode).collect());
@@ -263,7 +263,7 @@ fn board(number: u32) -> Box<NodeAdmission> {
         },
         description: NodeDescription {
             hostname: format!("pi-{number}"),
-            understands: Vocabulary::own().clone(),
+            capabilities: SchemaCapabilities::own().clone(),
             ..NodeDescription::default()
         },
         key: Digest::from_bytes(key),

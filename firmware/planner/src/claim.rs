@@ -24,7 +24,7 @@ pub fn is_open(state: &ClusterState, leader: NodeId, window: ClaimWindow, now: T
     let is_new = state.is_first_visit(now);
     let is_permitted = match window {
         ClaimWindow::Pending | ClaimWindow::Closed => false,
-        ClaimWindow::Joined => is_new || cluster.founder == leader || !state.has_content(),
+        ClaimWindow::Joined => is_new || cluster.bootstrap_node == leader || !state.has_content(),
         ClaimWindow::Rebooted => !state.has_content(),
     };
     is_permitted

@@ -32,10 +32,10 @@ pub fn resume(known: Timestamp, wall: Timestamp) -> Timestamp {
 /// Since when the cluster is known to have run without a shutdown, given the first cluster time that
 /// the leader saw after it started. A leader that had just joined found the cluster running.
 pub fn running_since(state: &ClusterState, leader: NodeId, first_seen: Timestamp) -> Timestamp {
-    let is_founder = state.cluster().is_some_and(|cluster| cluster.founder == leader);
+    let is_bootstrap_node = state.cluster().is_some_and(|cluster| cluster.bootstrap_node == leader);
     let had_joined =
         state.node(leader).is_some_and(|node| first_seen.since(node.created_at) < JOIN_TIME);
-    if had_joined && !is_founder { first_seen.min(state.clock_steps().end()) } else { first_seen }
+    if had_joined && !is_bootstrap_node { first_seen.min(state.clock_steps().end()) } else { first_seen }
 }
 
 /// The step that is due. `clocks` has a reading of each reachable node, including the leader.

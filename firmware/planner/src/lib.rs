@@ -1,7 +1,7 @@
 //! Decides what happens next.
 //!
 //! This crate owns the automatic decisions: the leader's plan ([`plan_cluster`]), a node's plan for
-//! its tasks ([`plan_node`]), cluster bootstrap ([`founding`]), OS rollouts ([`os_update`]) and
+//! its tasks ([`plan_node`]), cluster bootstrap ([`bootstrap`]), OS rollouts ([`os_update`]) and
 //! restarts of standalone containers ([`restart`]). It also explains the current state ([`why`])
 //! and simulates node failures ([`rehearsal`]). It does no I/O: time, observations and IDs are
 //! arguments, and decisions are returned as data.
@@ -52,7 +52,7 @@ pub mod certificates;
 pub mod claim;
 pub mod clock;
 pub mod disks;
-pub mod founding;
+pub mod bootstrap;
 pub mod health;
 pub mod ingress;
 pub mod local_ca;

@@ -50,7 +50,7 @@ pub fn standby(
     let is_ready = |node: &Node| node.status.state == NodeState::Ready;
     others()
         .filter(|node| may_vote(node) || accepts_pinned)
-        .filter(|node| node.description.understands.lacks(&USED).is_none())
+        .filter(|node| node.description.capabilities.lacks(&USED).is_none())
         .filter(|node| is_ready(node) || learners.contains(&node.id))
         .min_by_key(|node| (!is_ready(node), !learners.contains(&node.id), node.id))
         .map(|node| node.id)

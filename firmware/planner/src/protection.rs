@@ -18,7 +18,7 @@ const TARGET_VOLUME: &str = "backups";
 pub(crate) fn reconcile(state: &ClusterState, draft: &mut Draft<'_>) {
     let mut commands = Vec::new();
     let mut binds = state.services().values().flat_map(|service| service.spec.task.bound_paths());
-    if state.volumes().standing_for_paths().next().is_some()
+    if state.volumes().path_volumes().next().is_some()
         && binds.any(|path| state.volume_for_path(&path).is_some())
         && state.supports(Feature::Protection)
     {
@@ -36,7 +36,7 @@ pub(crate) fn reconcile(state: &ClusterState, draft: &mut Draft<'_>) {
 /// The services whose tasks depend on more than their own volumes.
 pub(crate) fn dependents(state: &ClusterState) -> impl Iterator<Item = &Service> {
     let is_used =
-        state.protection().is_some() || state.volumes().standing_for_paths().next().is_some();
+        state.protection().is_some() || state.volumes().path_volumes().next().is_some();
     let services = state.services().values().take_while(move |_| is_used).map(|service| &**service);
     services.filter(|service| {
         state.policy_of(&service.spec).is_some() || service.spec.task.bound_paths().next().is_some()

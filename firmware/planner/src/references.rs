@@ -32,7 +32,7 @@ pub fn references(state: &ClusterState) -> References {
         found.add_backup_target(&state.backup_labels(service));
     }
     // Revisions name such a volume only by its path.
-    found.volumes.extend(state.volumes().standing_for_paths().map(|(_, it)| it.copy.name.clone()));
+    found.volumes.extend(state.volumes().path_volumes().map(|(_, it)| it.copy.name.clone()));
     state.stacks().values().for_each(|stack| found.add_stack(stack));
     for volume in state.volumes().all().values() {
         found.add_backup_target(&volume.copy.labels);

@@ -66,7 +66,7 @@ impl World {
         world.heard.voters = [id(1)].into();
         let cluster = Cluster {
             id: ClusterId::from_random(1),
-            founder: id(1),
+            bootstrap_node: id(1),
             version: Version(0),
             created_at: now,
             updated_at: now,
@@ -80,7 +80,7 @@ impl World {
             unlock_key: None,
         };
         let node = Box::new(admission(1));
-        world.apply(vec![Command::Found { cluster: Box::new(cluster), node }]);
+        world.apply(vec![Command::Bootstrap { cluster: Box::new(cluster), node }]);
         for number in 2..=count {
             world.apply(vec![Command::AdmitNode(Box::new(admission(number)))]);
         }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::{
     commands::{OFF, ON, PRESS},
     events::Event,
-    report::{BoardReport, CONDITIONS, STANDINGS, bounded},
+    report::{BoardReport, CONDITIONS, NODE_STATES, bounded},
     topics::{
         board_device, cluster_device, of_board, of_cluster, of_member, of_service, of_volume,
         service_device, volume_device,
@@ -136,9 +136,9 @@ pub(crate) fn board(node: NodeId, report: &BoardReport, is_commanded: bool) -> V
     );
     if let Some(cluster) = report.cluster {
         let topic = of_member(cluster, node, "state");
-        let standing = json!({"device_class": "enum", "options": STANDINGS, "state_topic": topic});
+        let state_name = json!({"device_class": "enum", "options": NODE_STATES, "state_topic": topic});
         let tasks = json!({"state_class": "measurement", "state_topic": topic});
-        it.sensor("state", "State", standing);
+        it.sensor("state", "State", state_name);
         it.sensor("tasks", "Tasks", tasks);
         let system = || update(topic, is_commanded.then(|| of_member(cluster, node, "set/update")));
         it.control("update", "system", "System", report.can_reboot.then(system));

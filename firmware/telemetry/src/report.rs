@@ -16,7 +16,7 @@ use crate::offers::Offers;
 pub(crate) const CONDITIONS: [&str; 7] =
     ["running", "updating", "update_paused", "crash_loop", "incomplete", "down", "stopped"];
 /// The node states, best first.
-pub(crate) const STANDINGS: [&str; 5] = ["ready", "paused", "drained", "joining", "down"];
+pub(crate) const NODE_STATES: [&str; 5] = ["ready", "paused", "drained", "joining", "down"];
 /// Home Assistant's length limit for a state.
 const TEXT_MAX: usize = 255;
 /// The number of problems that one message describes.
@@ -133,7 +133,7 @@ pub(crate) fn member_state(
 ) -> Value {
     let payload = json!({
         "name": node.description.hostname,
-        "state": standing(node),
+        "state": state_name(node),
         "takes_tasks": node.spec.availability == Availability::Active,
         "tasks": state.running_on(node.id),
         "update": offers.of_board(node),
@@ -141,8 +141,8 @@ pub(crate) fn member_state(
     with_problems(payload, &problems_of(problems, "node", &node.id.to_string()))
 }
 
-/// One of [`STANDINGS`].
-fn standing(node: &Node) -> &'static str {
+/// One of [`NODE_STATES`].
+fn state_name(node: &Node) -> &'static str {
     match (node.status.state, node.spec.availability) {
         (NodeState::Down, _) => "down",
         (NodeState::Unknown, _) => "joining",

@@ -25,7 +25,7 @@ fn global() -> ServiceId {
 pub(crate) fn home() -> ClusterState {
     let cluster = Cluster {
         id: CLUSTER,
-        founder: node(1),
+        bootstrap_node: node(1),
         version: Version(0),
         created_at: Timestamp::default(),
         updated_at: Timestamp::default(),
@@ -36,7 +36,7 @@ pub(crate) fn home() -> ClusterState {
         unlock_key: None,
     };
     [
-        Command::Found { cluster: Box::new(cluster), node: Box::new(admission(1)) },
+        Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(admission(1)) },
         Command::AdmitNode(Box::new(admission(2))),
         create(service(), "web", ServiceMode::Replicated { replicas: 2 }),
         create(global(), "probe", ServiceMode::Global),

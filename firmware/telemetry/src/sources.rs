@@ -37,7 +37,7 @@ impl Sources {
         let leadership = self.control.cluster.leadership.borrow().clone();
         let membership = self.peering.membership().borrow().clone();
         let role = match membership {
-            Membership::Seeking => "seeking",
+            Membership::Discovering => "seeking",
             Membership::Member(_) if leadership.is_leader_here => "leader",
             Membership::Member(_) if leadership.is_voter(self.peering.node_id()) => "manager",
             Membership::Member(_) => "worker",

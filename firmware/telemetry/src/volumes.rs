@@ -84,7 +84,7 @@ mod tests {
     use bramble_cluster::{
         Command, CopyId, NodeState, REPLICATION_AVAILABLE, REPLICATION_LABEL, ReplicationCommand,
         ReplicationSecret, ReplicationStep as Step, Timestamp, Version, VolumeCommand, VolumeCopy,
-        VolumeId, VolumeReport, format::Vocabulary,
+        VolumeId, VolumeReport, format::SchemaCapabilities,
     };
     use bramble_control::{health::problems, volumes::status::MirrorStatus};
     use serde_json::{Value, json};
@@ -103,7 +103,7 @@ mod tests {
     fn syncing() -> ClusterState {
         let (mut commands, version, size) = (Vec::new(), Version(0), 1 << 30);
         for mut node in [1, 2].map(admission) {
-            node.description.understands = Vocabulary::own().clone();
+            node.description.capabilities = SchemaCapabilities::own().clone();
             node.description
                 .engine_labels
                 .insert(REPLICATION_LABEL.into(), REPLICATION_AVAILABLE.into());

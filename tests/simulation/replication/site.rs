@@ -7,7 +7,7 @@ use bramble_cluster::{
     NodeDescription, NodeId, REPLICATION_AVAILABLE, REPLICATION_LABEL, Replication,
     ReplicationCommand, ReplicationStep, ServiceId, ServiceMode, ServiceSpec, TaskId, TaskSpec,
     TaskState, Timestamp, Version, Volume, VolumeCommand, VolumeCopy, VolumeId, VolumeReport,
-    format::Vocabulary,
+    format::SchemaCapabilities,
 };
 use bramble_planner::{
     Contact, Heard, Planner,
@@ -161,7 +161,7 @@ impl Site {
             planner: Planner::default(),
             proposals: BTreeMap::new(),
         };
-        site.commit(vec![world.founding(), service(), Command::Volume(VolumeCommand::Track)]);
+        site.commit(vec![world.bootstrap_command(), service(), Command::Volume(VolumeCommand::Track)]);
         site.hosts = (0..site.random.between(2, 3)).map(|_| site.admit()).collect();
         site.hosts[0].copies.iter_mut().for_each(|copy| copy.plain = Some(0));
         for node in Vec::from_iter(site.state.nodes().keys().copied()) {
@@ -182,7 +182,7 @@ impl Site {
         let id = NodeId::from_random(self.state.version().0.into());
         let description = NodeDescription {
             hostname: format!("pi-{}", id.bits()),
-            understands: Vocabulary::own().clone(),
+            capabilities: SchemaCapabilities::own().clone(),
             engine_labels: [(REPLICATION_LABEL.into(), REPLICATION_AVAILABLE.into())].into(),
             ..NodeDescription::default()
         };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bramble_cluster::{Command, format::Vocabulary};
+use bramble_cluster::{Command, format::SchemaCapabilities};
 use bramble_control::{
     admin::{self, Attempt, set_password},
     password::ClaimWindow,
@@ -17,7 +17,7 @@ const IMAGER_HASH: &str = "$5$Zx8/kq.1Ab$CHsVBbFmlpoidf6nfspBE4CgIw1Q91w/9UAY60l
 fn older_world() -> Arc<World> {
     let world = World::new(2);
     for mut node in [1, 2].map(admission) {
-        node.description.understands = Vocabulary::own().clone();
+        node.description.capabilities = SchemaCapabilities::own().clone();
         world.apply(vec![Command::DescribeNode { id: node.id, description: node.description }]);
         world.pass_an_hour();
     }

@@ -1,7 +1,7 @@
 use std::{collections::BTreeMap, fs};
 
 use bramble_cluster::{
-    Command, NodeState, Version, VolumeCommand, VolumeCopy, VolumeReport, format::Vocabulary,
+    Command, NodeState, Version, VolumeCommand, VolumeCopy, VolumeReport, format::SchemaCapabilities,
 };
 use bramble_control::backups;
 use serde_json::json;
@@ -60,7 +60,7 @@ async fn backups_from_the_previous_release_do_not_replace_each_other() {
 async fn a_volume_is_replaced_only_while_it_is_unavailable() {
     let world = World::new(2);
     for mut node in [1, 2].map(admission) {
-        node.description.understands = Vocabulary::own().clone();
+        node.description.capabilities = SchemaCapabilities::own().clone();
         world.apply(vec![Command::AdmitNode(Box::new(node))]);
     }
     let (holder, other) = (world.board(2), world.board(1));

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use bramble_cluster::{Command, format::Vocabulary};
+use bramble_cluster::{Command, format::SchemaCapabilities};
 use serde_json::{Value, json};
 
 use crate::fixture::{World, admission, create, with};
@@ -10,7 +10,7 @@ const SETTINGS: &str = "/bramble/ingress/settings";
 fn updated() -> Arc<World> {
     let world = World::new(2);
     for mut node in [1, 2].map(admission) {
-        node.description.understands = Vocabulary::own().clone();
+        node.description.capabilities = SchemaCapabilities::own().clone();
         world.apply(vec![Command::AdmitNode(Box::new(node))]);
     }
     world

@@ -212,14 +212,14 @@ fn is_gone(world: &World, number: u8) -> bool {
     world.state().node(node_id(number)).is_some_and(|node| node.has_left)
 }
 
-fn apart(number: u8) -> FakeBoard {
+fn standalone(number: u8) -> FakeBoard {
     FakeBoard { number, ..FakeBoard::default() }
 }
 
 #[tokio::test]
 async fn a_standalone_node_serves_local_routes_and_bootstraps_a_cluster() {
     let world = World::new(2);
-    world.add_board(2, apart(2));
+    world.add_board(2, standalone(2));
     let board = world.board(2);
     for path in ["/nodes", "/services", "/tasks", "/swarm"] {
         let answer = board.get(path).await;

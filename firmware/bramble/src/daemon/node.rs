@@ -241,7 +241,7 @@ async fn start(
     let images = bramble_threads::spawn_blocking(|| ImageStore::open(options)).await??;
     // An appliance without a report may be in a trial boot, so it announces no new capabilities.
     let is_trial = report.map_or(daemon.appliance, |report| report.is_trial);
-    description.understands = capabilities::at_start(&daemon.data_dir, is_trial);
+    description.capabilities = capabilities::at_start(&daemon.data_dir, is_trial);
     let settings = peering_config(daemon, config, &description)?;
     let peering = Peering::start_with_raft_runtime(settings, raft.clone())
         .await

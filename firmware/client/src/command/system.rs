@@ -82,7 +82,7 @@ mod tests {
         assert!(text.contains("Memory: 4GiB\n"), "{text}");
         assert!(text.contains(" Nodes: 3\n"), "{text}");
         assert!(text.contains(" Error: no quorum\n"), "{text}");
-        let seeking = describe(&json!({"Swarm": {"LocalNodeState": "pending"}}));
-        assert!(seeking.ends_with("Cluster: pending\n"), "{seeking}");
+        let discovering = describe(&json!({"Swarm": {"LocalNodeState": "pending"}}));
+        assert!(discovering.ends_with("Cluster: pending\n"), "{discovering}");
     }
 }

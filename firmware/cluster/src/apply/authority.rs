@@ -75,7 +75,7 @@ mod tests {
     use super::*;
     use crate::{
         Command,
-        sample::{apply_one, founded},
+        sample::{apply_one, bootstrapped},
     };
 
     fn replace(state: &mut ClusterState, number: u8) -> Outcome {
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn the_previous_ca_is_trusted_until_no_node_needs_it() {
-        let mut state = founded();
+        let mut state = bootstrapped();
         assert_eq!(state.cluster().and_then(crate::Cluster::authority_digest), None);
         assert_eq!(replace(&mut state, 7), Ok(Applied::Done));
         assert_eq!(replace(&mut state, 8), Ok(Applied::Done));
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn ca_rotations_are_serialized_and_limited() {
-        let mut state = founded();
+        let mut state = bootstrapped();
         let version = Version(99);
         let authority =
             Box::new(CertificateAuthority { certificate: Vec::new(), private_key: Vec::new() });
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn the_unlock_key_is_set_cleared_and_redacted() {
-        let mut state = founded();
+        let mut state = bootstrapped();
         let key = Some(UnlockKey([9; 32]));
         let set = |key: &Option<UnlockKey>| Command::SetUnlockKey { key: key.clone() };
         assert_eq!(apply_one(&mut state, 1, set(&key)), Ok(Applied::Done));

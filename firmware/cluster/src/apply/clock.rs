@@ -56,13 +56,13 @@ mod tests {
     use crate::{
         Command,
         operation::{Operation, Update},
-        sample::{credential, credential_id, apply_one, founded},
+        sample::{credential, credential_id, apply_one, bootstrapped},
         snapshot,
     };
 
     #[test]
     fn a_step_extends_checkpoints_and_misdated_credentials_once() {
-        let (mut state, at) = (founded(), Timestamp::from_millis);
+        let (mut state, at) = (bootstrapped(), Timestamp::from_millis);
         let issued = [("earlier", 2_000, 9_000), ("expired", 4_000, 4_500), ("new", 4_000, 9_000)];
         for (id, (name, created, expires)) in (1..).zip(issued) {
             let credential = ClientCredential { id: credential_id(id), ..credential(name, expires) };

@@ -30,12 +30,12 @@ impl ClusterState {
 mod tests {
     use crate::{
         ClientCredential, Command,
-        sample::{credential, credential_id, apply_one, founded},
+        sample::{credential, credential_id, apply_one, bootstrapped},
     };
 
     #[test]
     fn expired_or_revoked_credentials_release_their_name() {
-        let mut state = founded();
+        let mut state = bootstrapped();
         let mut add = |at, id: u128, expires_at: u64| {
             let credential = ClientCredential { id: credential_id(id), ..credential("laptop", expires_at) };
             apply_one(&mut state, at, Command::AddCredential(Box::new(credential)))

@@ -74,7 +74,7 @@ impl ClusterState {
         }
         let imports = self.protection().into_iter().flat_map(|it| it.imports.keys());
         let imports = imports.filter_map(|path| self.running_import(path));
-        let mut converted = self.volumes.standing_for_paths().map(|(root, _)| root).chain(imports);
+        let mut converted = self.volumes.path_volumes().map(|(root, _)| root).chain(imports);
         if let Some(root) = converted.find(|root| disk.overlaps(root)) {
             return refuse(format!(
                 "`stack protect` has moved {root} into a volume: use another path"

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
     use crate::{
         Command,
-        sample::{apply_one, founded, service_id, spec},
+        sample::{apply_one, bootstrapped, service_id, spec},
         snapshot,
     };
 
@@ -76,7 +76,7 @@ mod tests {
             ("nas.home:5000/app", "", ""),
             ("ghcr.io/nas.home/app", "old", "old"),
         ] {
-            let (mut state, mut spec, id) = (founded(), Box::new(spec("app")), service_id(8));
+            let (mut state, mut spec, id) = (bootstrapped(), Box::new(spec("app")), service_id(8));
             Arc::make_mut(&mut spec.task).container.image.name = image.to_owned();
             spec.registry_login = own.as_bytes().to_vec().into();
             apply_one(&mut state, 1_000, Command::CreateService { id, spec }).unwrap();
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn logins_are_limited_and_can_be_replaced_at_the_limit() {
-        let mut state = founded();
+        let mut state = bootstrapped();
         assert!(
             apply_one(&mut state, 1_000, set("nas:0", &vec![0; limits::LOGIN_BYTES + 1])).is_err()
         );

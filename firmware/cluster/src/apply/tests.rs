@@ -7,7 +7,7 @@ use crate::{
     Kind, NodeSpec, NodeState, PasswordHash, Rejection, Role, ServiceMode, TaskReport, TaskState,
     TaskStatus, Version, limits,
     sample::{
-        MIB, admission, apply, apply_one, at, cluster, founded, image, new_task, node_id,
+        MIB, admission, apply, apply_one, at, cluster, bootstrapped, image, new_task, node_id,
         service_id, spec, task_id,
     },
     snapshot,
@@ -169,8 +169,8 @@ proptest! {
         entries in entries(),
         cut in any::<prop::sample::Index>(),
     ) {
-        let mut one = founded();
-        let mut other = founded();
+        let mut one = bootstrapped();
+        let mut other = bootstrapped();
         let cut = cut.index(entries.len() + 1);
         for (index, entry) in entries.iter().enumerate() {
             if index == cut {
@@ -184,7 +184,7 @@ proptest! {
 
     #[test]
     fn task_states_only_advance_and_nodes_are_never_overcommitted(entries in entries()) {
-        let mut state = founded();
+        let mut state = bootstrapped();
         for entry in &entries {
             let before = state.clone();
             state.apply(entry);
@@ -207,18 +207,18 @@ proptest! {
 
 #[test]
 fn a_cluster_is_bootstrapped_once() {
-    let mut state = founded();
-    let founded = state.cluster().unwrap();
-    assert_eq!((founded.founder, founded.created_at), (node_id(1), at(1_000)));
+    let mut state = bootstrapped();
+    let bootstrapped = state.cluster().unwrap();
+    assert_eq!((bootstrapped.bootstrap_node, bootstrapped.created_at), (node_id(1), at(1_000)));
     assert_eq!(state.node(node_id(1)).unwrap().role, Role::Manager);
-    let again = Command::Found { cluster: Box::new(cluster()), node: Box::new(admission(9)) };
-    assert_eq!(apply_one(&mut state, 2_000, again), Err(Rejection::AlreadyFounded));
+    let again = Command::Bootstrap { cluster: Box::new(cluster()), node: Box::new(admission(9)) };
+    assert_eq!(apply_one(&mut state, 2_000, again), Err(Rejection::AlreadyBootstrapped));
     assert!(state.node(node_id(9)).is_none());
 }
 
 #[test]
 fn every_entry_counts_even_an_empty_or_rejected_one() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     assert_eq!(state.version(), Version(1));
     apply(&mut state, 1_000, vec![]);
     apply(&mut state, 1_000, vec![Command::RemoveTask { id: task_id(1) }]);
@@ -227,7 +227,7 @@ fn every_entry_counts_even_an_empty_or_rejected_one() {
 
 #[test]
 fn a_rejected_command_does_not_undo_the_others() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let outcomes = apply(
         &mut state,
         2_000,
@@ -239,7 +239,7 @@ fn a_rejected_command_does_not_undo_the_others() {
 
 #[test]
 fn commands_per_entry_are_limited() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let commands = vec![Command::RemoveTask { id: task_id(1) }; limits::COMMANDS + 1];
     let outcomes = apply(&mut state, 1_000, commands);
     assert!(matches!(outcomes[limits::COMMANDS - 1], Err(Rejection::NotFound { .. })));
@@ -248,7 +248,7 @@ fn commands_per_entry_are_limited() {
 
 #[test]
 fn the_clusters_settings_change_by_version_and_within_limits() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let update = |version, limit| Command::UpdateCluster {
         version: Version(version),
         spec: ClusterSpec { task_history_limit: limit, ..ClusterSpec::default() },
@@ -281,12 +281,12 @@ fn a_visitor_sets_the_admin_password_once_within_the_first_hour() {
         is_visitors,
     };
     let hour = u64::try_from(FIRST_VISIT.as_millis()).unwrap();
-    let mut late = founded();
+    let mut late = bootstrapped();
     let refused = apply_one(&mut late, 1_000 + hour, set(1, true)).unwrap_err();
     assert!(refused.to_string().contains("first hour"), "{refused}");
     assert_eq!(apply_one(&mut late, 1_000 + hour, set(2, false)), Ok(Applied::Done));
 
-    let mut state = founded();
+    let mut state = bootstrapped();
     assert_eq!(apply_one(&mut state, 999 + hour, set(1, true)), Ok(Applied::Done));
     let refused = apply_one(&mut state, 2_000, set(2, true)).unwrap_err();
     assert!(refused.to_string().contains("already"), "{refused}");

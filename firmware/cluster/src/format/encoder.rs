@@ -4,7 +4,7 @@ use serde::{Serialize, ser};
 
 use super::{
     FormatError,
-    vocabulary::{Name, Used},
+    capabilities::{Name, Used},
 };
 
 /// Encodes consecutive values.

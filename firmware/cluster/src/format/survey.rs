@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Visitor, value::U32Deserializer};
 
-use super::{FormatError, Vocabulary, vocabulary::Name};
+use super::{FormatError, SchemaCapabilities, capabilities::Name};
 
 /// All fields and variants reachable from a type.
 ///
 /// # Panics
 /// If the type validates its input or is recursive.
-pub fn survey<T: DeserializeOwned>() -> Vocabulary {
+pub fn survey<T: DeserializeOwned>() -> SchemaCapabilities {
     let mut surveyor = Surveyor::default();
     loop {
         surveyor.has_more = false;
@@ -23,7 +23,7 @@ pub fn survey<T: DeserializeOwned>() -> Vocabulary {
 
 #[derive(Default)]
 struct Surveyor {
-    found: Vocabulary,
+    found: SchemaCapabilities,
     /// The current position: the index of each enclosing field or variant.
     path: Vec<usize>,
     /// The next variant to visit, for each occurrence of an enum.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use proptest::prelude::{any, prop, prop_assert, prop_assert_eq, proptest};
 use serde::{Deserialize, Serialize};
 
-use super::{FormatError, Vocabulary, decode, decode_whole, encode, survey, used};
+use super::{FormatError, SchemaCapabilities, decode, decode_whole, encode, survey, used};
 use crate::{Command, sample::every_command};
 
 mod old {
@@ -108,7 +108,7 @@ fn an_unknown_variant_is_distinguished_from_corruption() {
 }
 
 #[test]
-fn a_vocabulary_detects_unsupported_fields() {
+fn a_capabilities_detects_unsupported_fields() {
     let (old, new) = (survey::<old::Lamp>(), survey::<new::Lamp>());
     assert_eq!(old.lacks(&used(&new_lamp())), None);
     let shaded = new::Lamp { colour: new::Colour::Shade { red: 0, green: 1 }, ..new_lamp() };
@@ -125,9 +125,9 @@ fn a_vocabulary_detects_unsupported_fields() {
 #[test]
 fn this_firmware_supports_all_its_commands() {
     for command in every_command() {
-        assert_eq!(Vocabulary::own().lacks(&used(&command)), None, "{command:?}");
+        assert_eq!(SchemaCapabilities::own().lacks(&used(&command)), None, "{command:?}");
     }
-    let size = encode(Vocabulary::own()).len();
+    let size = encode(SchemaCapabilities::own()).len();
     assert!(size < 1_600, "the vocabulary takes {size} bytes in every node description");
 }
 

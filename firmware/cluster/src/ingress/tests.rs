@@ -6,7 +6,7 @@ use super::{IngressCommand, IngressSettings, PROXY_SECRET, PUBLIC_LABEL, ROUTE_L
 use crate::{
     ClusterState, Command, SecretOrConfigId, STACK_LABEL, ServiceSpec, StackDeployment, Timestamp,
     Version, limits,
-    sample::{admission, apply_one, founded, service_id, spec},
+    sample::{admission, apply_one, bootstrapped, service_id, spec},
     snapshot,
 };
 
@@ -27,7 +27,7 @@ fn configure(state: &mut ClusterState, settings: IngressSettings) -> Result<(), 
 }
 
 fn enabled() -> ClusterState {
-    let mut state = founded();
+    let mut state = bootstrapped();
     configure(&mut state, IngressSettings::default()).unwrap();
     state
 }
@@ -117,7 +117,7 @@ fn a_name_has_one_owner_and_can_move_within_a_deployment() {
 
 #[test]
 fn entries_from_before_ingress_replay_unchecked() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let services = [(2, "a.org:80"), (1, "a.org:81"), (3, "nonsense")];
     for (number, routes) in services {
         set(&mut state, number, routes).unwrap();
@@ -147,7 +147,7 @@ fn the_proxy_secret_is_outside_the_quota_of_users() {
 
 #[test]
 fn settings_are_checked_and_survive_snapshots_and_backups() {
-    let (mut state, default) = (founded(), IngressSettings::default);
+    let (mut state, default) = (bootstrapped(), IngressSettings::default);
     for invalid in [
         IngressSettings { image: "not an image".to_owned(), ..default() },
         IngressSettings { http_port: 0, ..default() },
@@ -161,7 +161,7 @@ fn settings_are_checked_and_survive_snapshots_and_backups() {
     submit(&mut state, Command::Ingress(IngressCommand::Enable(Box::default()))).unwrap();
     set(&mut state, 1, "a.org:80").unwrap();
     assert_eq!(snapshot::decode(&snapshot::encode(&state)).unwrap(), state);
-    let mut blank = founded();
+    let mut blank = bootstrapped();
     submit(&mut blank, Command::RemoveService { id: service_id(7) }).unwrap();
     for step in state.backup(Timestamp::default()).unwrap().steps() {
         submit(&mut blank, Command::Restore { id: 1, step }).unwrap();

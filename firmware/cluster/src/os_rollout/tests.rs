@@ -1,8 +1,8 @@
 use super::*;
 use crate::{
     ClusterState, Command, Feature, NodeDescription, NodeState, Outcome,
-    format::{self, Vocabulary},
-    sample::{admission, apply_one, founded, node_id},
+    format::{self, SchemaCapabilities},
+    sample::{admission, apply_one, bootstrapped, node_id},
     snapshot,
 };
 
@@ -22,7 +22,7 @@ fn step(state: &ClusterState, step: OsStep) -> OsRolloutCommand {
 
 #[test]
 fn a_start_joins_a_running_rollout_of_the_same_version_only() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     for invalid in [start("", &[1]), start("2", &[]), start("2", &[9]), OsRolloutCommand::Cancel] {
         assert!(apply(&mut state, invalid).is_err());
     }
@@ -38,7 +38,7 @@ fn a_start_joins_a_running_rollout_of_the_same_version_only() {
 
 #[test]
 fn a_step_that_was_planned_before_a_cancellation_drains_nothing() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     apply(&mut state, start("2", &[2])).unwrap();
     let late = step(&state, OsStep::Drain { node: node_id(2), is_paused: false });
     apply(&mut state, OsRolloutCommand::Cancel).unwrap();
@@ -53,7 +53,7 @@ fn a_step_that_was_planned_before_a_cancellation_drains_nothing() {
 
 #[test]
 fn messages_are_bounded_and_the_rollout_survives_a_snapshot() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     apply(&mut state, start("2", &[2])).unwrap();
     for _ in 0..100 {
         let command = step(&state, OsStep::Try(node_id(2)));
@@ -65,19 +65,19 @@ fn messages_are_bounded_and_the_rollout_survives_a_snapshot() {
 
 #[test]
 fn an_older_node_prevents_replication_even_while_it_is_down() {
-    let mut state = founded();
-    let describe = |state: &mut ClusterState, number, understands| {
-        let description = NodeDescription { understands, ..admission(number).description };
+    let mut state = bootstrapped();
+    let describe = |state: &mut ClusterState, number, capabilities| {
+        let description = NodeDescription { capabilities, ..admission(number).description };
         apply_one(state, 1_000, Command::DescribeNode { id: node_id(number), description })
             .unwrap();
     };
-    describe(&mut state, 1, Vocabulary::own().clone());
+    describe(&mut state, 1, SchemaCapabilities::own().clone());
     describe(&mut state, 2, format::survey::<NodeSpec>());
     let (id, version, message) = (node_id(2), Version(0), String::new());
     let down = Command::SetNodeState { id, version, state: NodeState::Down, message };
     apply_one(&mut state, 1_000, down).unwrap();
     assert!(!state.supports(Feature::OsRollouts));
-    describe(&mut state, 2, Vocabulary::own().clone());
+    describe(&mut state, 2, SchemaCapabilities::own().clone());
     assert!(state.supports(Feature::OsRollouts));
 }
 

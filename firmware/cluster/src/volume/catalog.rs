@@ -26,7 +26,7 @@ pub struct Volumes {
     unsettled: OrdSet<VolumeId>,
     replicated: OrdSet<VolumeId>,
     /// The volumes that stand for a path.
-    standing: OrdSet<VolumeId>,
+    path_volumes: OrdSet<VolumeId>,
 }
 
 /// The volumes of one name.
@@ -125,8 +125,8 @@ impl Volumes {
     }
 
     /// The volumes that stand for a path, each after that path.
-    pub fn standing_for_paths(&self) -> impl Iterator<Item = (&str, &Volume)> {
-        let volumes = self.standing.iter().filter_map(|id| self.get(*id));
+    pub fn path_volumes(&self) -> impl Iterator<Item = (&str, &Volume)> {
+        let volumes = self.path_volumes.iter().filter_map(|id| self.get(*id));
         volumes.filter_map(|volume| Some((volume.path()?, volume)))
     }
 
@@ -247,7 +247,7 @@ impl Volumes {
             self.replicated.insert(id);
         }
         if volume.path().is_some() {
-            self.standing.insert(id);
+            self.path_volumes.insert(id);
         }
         self.objects.insert(id, Arc::new(volume));
     }
@@ -258,7 +258,7 @@ impl Volumes {
         self.by_node.remove(&(volume.node, id));
         self.unsettled.remove(&id);
         self.replicated.remove(&id);
-        self.standing.remove(&id);
+        self.path_volumes.remove(&id);
         let Some(index) = self.names.get_mut(&volume.copy.name) else { return };
         index.copies.remove(&(volume.node, id));
         for user in &volume.users {

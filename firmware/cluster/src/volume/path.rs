@@ -80,7 +80,7 @@ impl Mount {
 impl ClusterState {
     /// The volume that stands for a path or for a directory above it.
     pub fn volume_for_path(&self, path: &str) -> Option<&Volume> {
-        let covering = self.volumes.standing_for_paths().filter(|(root, _)| is_within(path, root));
+        let covering = self.volumes.path_volumes().filter(|(root, _)| is_within(path, root));
         covering.max_by_key(|(root, volume)| (root.len(), !volume.is_superseded)).map(|it| it.1)
     }
 
@@ -93,7 +93,7 @@ impl ClusterState {
 
     /// A bind source whose files are moving or have moved into a volume. No task may use it.
     pub fn abandoned_path(&self, spec: &TaskSpec) -> Option<String> {
-        if self.protection.is_none() && self.volumes.standing_for_paths().next().is_none() {
+        if self.protection.is_none() && self.volumes.path_volumes().next().is_none() {
             return None;
         }
         let mut paths = spec.bound_paths();
@@ -155,8 +155,8 @@ impl ClusterState {
         if self.free_minor().is_none() {
             return Some("the cluster has reached its limit of replicated volumes".to_owned());
         }
-        let mut standing = self.volumes.standing_for_paths();
-        if let Some((path, volume)) = standing.find(|(path, _)| is_within(path, root)) {
+        let mut path_volumes = self.volumes.path_volumes();
+        if let Some((path, volume)) = path_volumes.find(|(path, _)| is_within(path, root)) {
             return Some(format!("it contains {path}, which is in volume {}", volume.copy.name));
         }
         // A volume that an earlier attempt left empty is used again.

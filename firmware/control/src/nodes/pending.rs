@@ -1,15 +1,15 @@
 //! Nodes that wait for approval. Each is selected by its key digest, address or host name.
 
-use bramble_api_types::live::PendingNode;
+use bramble_api_types::live;
 use bramble_cluster::{ClusterState, Command, Feature, limits};
-use bramble_peering::Applicant;
+use bramble_peering::PendingNode;
 
 use crate::{Control, ControlError};
 
 /// The nodes that are waiting for approval, including rejected ones.
-pub fn list(control: &Control) -> Vec<PendingNode> {
+pub fn list(control: &Control) -> Vec<live::PendingNode> {
     let state = control.cluster.state();
-    let shown = waiting(control).map(|it| PendingNode {
+    let shown = waiting(control).map(|it| live::PendingNode {
         id: it.key.hex(),
         is_rejected: is_rejected(&state, &it),
         name: it.hostname,
@@ -78,9 +78,9 @@ pub async fn set_rejected(
 }
 
 /// A node chooses its own host name, so a name never stands in for another's key or address.
-fn find(control: &Control, name: &str, prefers_rejected: bool) -> Result<Applicant, ControlError> {
+fn find(control: &Control, name: &str, prefers_rejected: bool) -> Result<PendingNode, ControlError> {
     let (state, address) = (control.cluster.state(), name.parse::<std::net::IpAddr>());
-    let is_match = |it: &Applicant| match &address {
+    let is_match = |it: &PendingNode| match &address {
         Ok(address) => it.address == *address,
         Err(_) => it.key.hex() == name || it.hostname == name,
     };
@@ -96,19 +96,19 @@ fn find(control: &Control, name: &str, prefers_rejected: bool) -> Result<Applica
     found.pop().ok_or_else(|| missing(name))
 }
 
-fn waiting(control: &Control) -> impl Iterator<Item = Applicant> {
+fn waiting(control: &Control) -> impl Iterator<Item = PendingNode> {
     let state = control.cluster.state();
-    let is_new = move |it: &Applicant| {
+    let is_new = move |it: &PendingNode| {
         state.node(it.node).is_none() && !state.removed_nodes().contains_key(&it.node)
     };
-    control.membership.applicants().into_iter().filter(is_new)
+    control.membership.pending_nodes().into_iter().filter(is_new)
 }
 
-fn is_rejected(state: &ClusterState, node: &Applicant) -> bool {
+fn is_rejected(state: &ClusterState, node: &PendingNode) -> bool {
     state.cluster().is_some_and(|cluster| cluster.spec.rejected_nodes.contains(&node.key))
 }
 
-fn require_current(node: &Applicant, action: &str) -> Result<(), ControlError> {
+fn require_current(node: &PendingNode, action: &str) -> Result<(), ControlError> {
     if node.is_current {
         return Ok(());
     }

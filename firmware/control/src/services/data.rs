@@ -274,7 +274,7 @@ pub fn copy_warning(state: &ClusterState, spec: &ServiceSpec) -> Option<String> 
 
 /// Warns about bind mounts that contain a path whose current files are in a volume.
 pub(super) fn hidden_paths(state: &ClusterState, spec: &ServiceSpec) -> Vec<String> {
-    let warnings = state.volumes().standing_for_paths().filter_map(|(path, volume)| {
+    let warnings = state.volumes().path_volumes().filter_map(|(path, volume)| {
         let parent = spec.task.bound_paths().find(|parent| is_within(path, parent))?;
         Some(format!(
             "{parent} has an outdated {path}, whose files are now in volume {}: mount {path} as well",

@@ -72,13 +72,13 @@ pub async fn init(control: &Control, request: InitRequest) -> Result<(), Control
         "ignoring the requested addresses: nodes detect their addresses and use fixed ports"
     );
     let (spec, availability) = (request.spec(&ClusterSpec::default())?, request.availability()?);
-    let founded = match control.membership.state() {
+    let bootstrapped = match control.membership.state() {
         MembershipState::Member => Err(NodeError::InUse(String::new())),
         MembershipState::Standalone | MembershipState::Discovering => {
-            control.membership.found(spec, availability).await
+            control.membership.bootstrap(spec, availability).await
         }
     };
-    match founded {
+    match bootstrapped {
         Ok(()) => {}
         // It may have become a member meanwhile.
         Err(NodeError::InUse(_)) => {

@@ -142,9 +142,9 @@ mod tests {
 
     #[test]
     fn the_first_certificate_is_kept_until_renewal_or_ca_rotation() {
-        let [founder, newcomer] = ["a", "b"].map(|name| Stored::generate(name, 2026).unwrap());
-        let shared = view(2026, "ca").choose(founder.clone(), Vec::new(), "a").unwrap();
-        assert_eq!(shared.certificate, founder.certificate);
+        let [bootstrap_node, newcomer] = ["a", "b"].map(|name| Stored::generate(name, 2026).unwrap());
+        let shared = view(2026, "ca").choose(bootstrap_node.clone(), Vec::new(), "a").unwrap();
+        assert_eq!(shared.certificate, bootstrap_node.certificate);
         let later = view(2027, "ca");
         assert!(later.accepts(&shared) && !later.accepts(&newcomer));
         let elected = later.choose(newcomer, vec![shared.clone()], "b").unwrap();

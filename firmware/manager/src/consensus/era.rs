@@ -19,8 +19,8 @@ use super::{
     local_view::Event,
     log::Log,
     snapshot::Image,
-    types::{Ballot, Position},
-    wire::{Dismissal, Reply},
+    types::{RaftVote, Position},
+    wire::{RemovalNotice, Reply},
 };
 
 /// The terms of one era: thirty years of one election per second.
@@ -46,7 +46,7 @@ pub(super) async fn enter(log: &Log, node: NodeId, image: Option<&Image>) -> io:
     if log.vote().map_or(0, |vote| vote.term) >= term {
         return Ok(());
     }
-    log.save_vote(Ballot { term, candidate: node, is_won: false }).await
+    log.save_vote(RaftVote { term, candidate: node, is_won: false }).await
 }
 
 impl Running {
@@ -91,22 +91,22 @@ impl Consensus {
     }
 
     /// The reply to a leader or candidate of another era.
-    pub(super) fn reject_other_era(&self, running: &Running, ballot: Ballot) -> Option<Reply> {
-        let dismissal = |term| Dismissal { since: Position { term: start(term), index: 0 } };
-        if running.is_superseded_by(ballot.term) {
-            self.inner.view.report(Event::Dismissed(ballot.candidate, dismissal(ballot.term)));
+    pub(super) fn reject_other_era(&self, running: &Running, vote: RaftVote) -> Option<Reply> {
+        let notice = |term| RemovalNotice { since: Position { term: start(term), index: 0 } };
+        if running.is_superseded_by(vote.term) {
+            self.inner.view.report(Event::Removed(vote.candidate, notice(vote.term)));
             return Some(Reply::Refused("the peer is discarding a superseded log".to_owned()));
         }
         let own = running.log.vote()?.term;
         // Term 0 is not a campaign: a learner asks whether it is still a member.
-        if ballot.term == 0 || ballot.term >= start(own) {
+        if vote.term == 0 || vote.term >= start(own) {
             return None;
         }
         if running.log.is_empty() {
             // The request woke this node. It becomes dormant once that leader stops sending
             // heartbeats.
-            self.inner.view.follow(ballot.candidate, Instant::now(), None);
+            self.inner.view.follow(vote.candidate, Instant::now(), None);
         }
-        Some(Reply::NotAVoter(dismissal(own)))
+        Some(Reply::NotAVoter(notice(own)))
     }
 }

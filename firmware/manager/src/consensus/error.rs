@@ -16,7 +16,7 @@ pub enum StartError {
         "the Raft log does not match its snapshot: one of them is missing or outdated; remove \
          this node from the cluster and join it again"
     )]
-    Apart,
+    Inconsistent,
     /// openraft failed to start although the log and snapshot are valid. A retry may succeed.
     #[error("cannot restore the cluster state: {reason}")]
     Restore {
@@ -40,7 +40,7 @@ impl StartError {
         match self {
             Self::Log(error) => !matches!(error, LogError::File { .. } | LogError::Newer { .. }),
             Self::Snapshot(error) => matches!(error, SnapshotError::Damaged { .. }),
-            Self::Apart | Self::Lost => true,
+            Self::Inconsistent | Self::Lost => true,
             Self::Restore { .. } | Self::Closing => false,
         }
     }
@@ -53,7 +53,7 @@ impl StartError {
 
 /// Why bootstrapping a cluster failed.
 #[derive(Debug, thiserror::Error)]
-pub enum FoundError {
+pub enum BootstrapError {
     /// Raft cannot start.
     #[error("cannot start Raft")]
     Start(#[from] StartError),

@@ -42,7 +42,7 @@ pub(super) fn open(folder: &Path, node: NodeId, key: &DiskKey) -> Result<Opened,
     let (snapshots, image) = SnapshotFolder::open(&folder.join(SNAPSHOT_FOLDER), key)?;
     let (purged, last) = log.ends();
     if !fit(purged, last, image.as_ref().and_then(|image| image.head.applied)) {
-        return Err(StartError::Apart);
+        return Err(StartError::Inconsistent);
     }
     let path = folder.join(SUCCESSOR_FILE);
     if last.is_some() && is_there(&path)? {

@@ -165,7 +165,7 @@ impl Consensus {
 /// commands of that kind must be added here.
 fn is_growth(commands: &[Command], state: &ClusterState) -> bool {
     commands.iter().any(|command| match command {
-        Command::Found { .. } | Command::CreateService { .. } | Command::DeployStack(_) => true,
+        Command::Bootstrap { .. } | Command::CreateService { .. } | Command::DeployStack(_) => true,
         Command::UpdateService { id, spec, .. } => !is_reduction(state, *id, spec),
         // Includes admissions, because a new node may bring free space.
         _ => false,

@@ -106,7 +106,7 @@ fn read(directory: &Path, node: NodeId) -> Result<Option<Converted>, StartError>
 
 fn convert(log: &OldLog, mut machine: Machine) -> Result<Converted, StartError> {
     if !folder::fit(log.summary.purged, log.summary.last, machine.head.applied) {
-        return Err(StartError::Apart);
+        return Err(StartError::Inconsistent);
     }
     let mut entries = log.entries.range(machine.next_index()..).map(|(_, entry)| entry).peekable();
     while let Some((position, content)) = entries.next_if(|(at, _)| Some(*at) <= log.committed) {
@@ -124,7 +124,7 @@ fn convert(log: &OldLog, mut machine: Machine) -> Result<Converted, StartError> 
         uncommitted.push(Item { position: *position, content });
     }
     if machine.head.applied < log.summary.last {
-        return Err(StartError::Apart);
+        return Err(StartError::Inconsistent);
     }
     let applied = snapshot.head.applied;
     let summary = Summary { purged: applied, last: applied, ..log.summary };
@@ -138,7 +138,7 @@ impl Machine {
 
     fn apply(&mut self, position: Position, content: &OldContent) -> Result<(), StartError> {
         if position.index != self.next_index() {
-            return Err(StartError::Apart);
+            return Err(StartError::Inconsistent);
         }
         self.head.applied = Some(position);
         match content {

@@ -9,7 +9,7 @@ use std::{
 use bramble_cluster::NodeId;
 use tokio::sync::mpsc;
 
-use crate::consensus::wire::Dismissal;
+use crate::consensus::wire::RemovalNotice;
 
 /// Maximum queued events. They recur, so dropping further ones is safe.
 pub(crate) const EVENTS: usize = 16;
@@ -18,7 +18,7 @@ pub(crate) const EVENTS: usize = 16;
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Event {
     /// A peer reports that this node is not a voter any more.
-    Dismissed(NodeId, Dismissal),
+    Removed(NodeId, RemovalNotice),
     /// A voter has lost its log.
     LogLost(NodeId),
 }

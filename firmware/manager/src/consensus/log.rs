@@ -43,7 +43,7 @@ use self::{
     segment::Segment,
     writer::{Encoded, Job, Writer},
 };
-use crate::consensus::types::{Ballot, Item, Position};
+use crate::consensus::types::{RaftVote, Item, Position};
 
 /// Maximum queued write jobs. More than openraft keeps in flight.
 const JOBS: usize = 1_024;
@@ -187,7 +187,7 @@ impl Log {
     }
 
     /// The last vote cast.
-    pub(crate) fn vote(&self) -> Option<Ballot> {
+    pub(crate) fn vote(&self) -> Option<RaftVote> {
         self.contents().summary.vote
     }
 
@@ -237,13 +237,13 @@ impl Log {
     /// The outcome of an election in which this node has already voted is not a new vote. Raft
     /// does not need it on disk, so it is written with the winner's first entry. That saves one
     /// flush on the leader and one on its followers, during which openraft would process nothing.
-    pub(crate) async fn save_vote(&self, ballot: Ballot) -> io::Result<()> {
+    pub(crate) async fn save_vote(&self, vote: RaftVote) -> io::Result<()> {
         let (previous, summary) = {
             let mut contents = self.contents();
-            (contents.summary.vote.replace(ballot), contents.summary)
+            (contents.summary.vote.replace(vote), contents.summary)
         };
-        if ballot.is_won && previous.is_some_and(|it| it.term == ballot.term && !it.is_won) {
-            return self.send(&[Change::Voted(ballot)], summary, None).await;
+        if vote.is_won && previous.is_some_and(|it| it.term == vote.term && !it.is_won) {
+            return self.send(&[Change::Voted(vote)], summary, None).await;
         }
         let latency = self.latency.clone();
         latency.start_vote(Instant::now());
@@ -253,7 +253,7 @@ impl Log {
             // The vote stands even if the caller has gone.
             let _ = done.send(result);
         });
-        self.send(&[Change::Voted(ballot)], summary, Some(done)).await?;
+        self.send(&[Change::Voted(vote)], summary, Some(done)).await?;
         durable.await.map_err(|_| stopped())?
     }
 

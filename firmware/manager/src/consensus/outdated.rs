@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bramble_cluster::{
     ClusterState, Command, Feature, MountKind, Node, NodeId, Rejection,
-    format::{self, FormatError, Vocabulary},
+    format::{self, FormatError, SchemaCapabilities},
     validate,
 };
 
@@ -61,5 +61,5 @@ fn has_volume_template(command: &Command) -> bool {
 
 /// Whether a node's schema capabilities differ from this firmware's.
 fn is_other(node: &&Node) -> bool {
-    node.description.understands != *Vocabulary::own()
+    node.description.capabilities != *SchemaCapabilities::own()
 }

@@ -31,9 +31,9 @@ use crate::consensus::{
     outdated,
     snapshot::{SNAPSHOT_BYTES, SnapshotFile},
     space::FOLLOWERS_ROOM,
-    types::{Ballot, LogId, RaftEntry, Vote, Voter},
+    types::{RaftVote, LogId, RaftEntry, Vote, Voter},
     wire::{
-        Answer, Append, Appended, Ask, Candidacy, Dismissal, Handover, HandoverRefusal, Offer,
+        Answer, Append, Appended, Ask, Candidacy, RemovalNotice, Handover, HandoverRefusal, Offer,
         Receiver, Reply, Request, Sender, Voted,
     },
 };
@@ -111,9 +111,9 @@ impl Consensus {
                     &error,
                 ))]),
             }),
-            Request::Dismiss(dismissal) => {
+            Request::NotifyRemoval(notice) => {
                 if (self.inner.trusts)(peer) {
-                    self.inner.view.report(Event::Dismissed(peer, dismissal));
+                    self.inner.view.report(Event::Removed(peer, notice));
                 }
                 Reply::Done
             }
@@ -128,11 +128,11 @@ impl Consensus {
     /// Returns the running Raft instance, starting it if a leader is adding this node.
     async fn wake(
         &self,
-        ballot: Ballot,
+        vote: RaftVote,
         peer: NodeId,
         is_voter: bool,
     ) -> Result<Arc<Running>, Reply> {
-        if ballot.candidate != peer || !(self.inner.trusts)(peer) {
+        if vote.candidate != peer || !(self.inner.trusts)(peer) {
             return Err(Reply::Refused(format!("{peer} is not the leader named in its request")));
         }
         let running = match self.running() {
@@ -140,7 +140,7 @@ impl Consensus {
             None if is_voter => return Err(self.why_no_log().await),
             None => self.begin(true).await.map_err(|error| Reply::Refused(error.to_string()))?,
         };
-        self.reject_other_era(&running, ballot).map_or(Ok(running), Err)
+        self.reject_other_era(&running, vote).map_or(Ok(running), Err)
     }
 
     /// The reply when a leader counts this node as a voter but no log is open. Reports the log as
@@ -162,7 +162,7 @@ impl Consensus {
 
     async fn append(&self, peer: NodeId, append: Append) -> Reply {
         let received = Instant::now();
-        let running = match self.wake(append.ballot, peer, append.is_voter).await {
+        let running = match self.wake(append.vote, peer, append.is_voter).await {
             Ok(running) => running,
             Err(refusal) => return refusal,
         };
@@ -176,7 +176,7 @@ impl Consensus {
             Err(error) => return Reply::Refused(error.to_string()),
         };
         let request = AppendEntriesRequest {
-            vote: append.ballot.into(),
+            vote: append.vote.into(),
             prev_log_id: append.previous.map(LogId::from),
             entries,
             leader_commit: append.committed.map(LogId::from),
@@ -194,7 +194,7 @@ impl Consensus {
                 if matches!(response, AppendEntriesResponse::Success) {
                     // The leader's commit index is current once it is of its own term.
                     let is_current =
-                        append.committed.is_some_and(|it| it.term == append.ballot.term);
+                        append.committed.is_some_and(|it| it.term == append.vote.term);
                     let counts = append.is_voter || (is_current && self.is_standby());
                     self.fill(&running, counts, append.committed);
                 }
@@ -209,21 +209,21 @@ impl Consensus {
     }
 
     async fn candidacy(&self, peer: NodeId, candidacy: Candidacy, is_real: bool) -> Reply {
-        if candidacy.ballot.candidate != peer || !(self.inner.trusts)(peer) {
+        if candidacy.vote.candidate != peer || !(self.inner.trusts)(peer) {
             return Reply::Refused(format!("{peer} is not the candidate named in its request"));
         }
         let Some(running) = self.running() else { return Reply::Dormant };
-        if let Some(reply) = self.reject_other_era(&running, candidacy.ballot) {
+        if let Some(reply) = self.reject_other_era(&running, candidacy.vote) {
             return reply;
         }
-        if let Some(dismissal) = self.not_a_voter(&running, peer) {
-            return Reply::NotAVoter(dismissal);
+        if let Some(notice) = self.not_a_voter(&running, peer) {
+            return Reply::NotAVoter(notice);
         }
         if !is_real && running.log.latency().is_voting(Instant::now()) {
             return Reply::Refused("an election is in progress".to_owned());
         }
         let request = VoteRequest {
-            vote: Vote::from(candidacy.ballot),
+            vote: Vote::from(candidacy.vote),
             last_log_id: candidacy.last.map(LogId::from),
             leadership_transfer: candidacy.is_handover,
         };
@@ -234,7 +234,7 @@ impl Consensus {
         };
         match answer {
             Ok(response) => Reply::Voted(Voted {
-                ballot: response.vote.into(),
+                vote: response.vote.into(),
                 is_granted: response.vote_granted,
                 last: response.last_log_id.map(Into::into),
             }),
@@ -243,7 +243,7 @@ impl Consensus {
     }
 
     /// The removal notice for a candidate whose removal is committed, provided there is a leader.
-    fn not_a_voter(&self, running: &Running, peer: NodeId) -> Option<Dismissal> {
+    fn not_a_voter(&self, running: &Running, peer: NodeId) -> Option<RemovalNotice> {
         self.inner.leadership.borrow().leader?;
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -251,16 +251,16 @@ impl Consensus {
         let is_settled = committed.log_id() == metrics.membership_config.log_id()
             && committed.get_joint_config().len() == 1;
         let since = (*committed.log_id())?.into();
-        (is_settled && committed.get_node(&Voter(peer)).is_none()).then_some(Dismissal { since })
+        (is_settled && committed.get_node(&Voter(peer)).is_none()).then_some(RemovalNotice { since })
     }
 
     async fn lead(&self, peer: NodeId, handover: Handover) -> Reply {
-        if handover.ballot.candidate != peer || !(self.inner.trusts)(peer) {
+        if handover.vote.candidate != peer || !(self.inner.trusts)(peer) {
             return Reply::Refused(format!("{peer} is not the leader named in its request"));
         }
         let Some(running) = self.running() else { return Reply::Dormant };
         let request = TransferLeaderRequest::new(
-            handover.ballot.into(),
+            handover.vote.into(),
             Voter(handover.successor),
             handover.last.map(LogId::from),
         );
@@ -287,7 +287,7 @@ impl Consensus {
         receiver: &mut Receiver<ReadHalf<BoxedStream>>,
         answers: &Answers,
     ) -> io::Result<Reply> {
-        let running = match self.wake(offer.ballot, peer, offer.is_voter).await {
+        let running = match self.wake(offer.vote, peer, offer.is_voter).await {
             Ok(running) => running,
             Err(refusal) => return Ok(refusal),
         };
@@ -319,7 +319,7 @@ impl Consensus {
         };
         let snapshot = Snapshot { meta: image.head.meta()?, snapshot };
         drop(image);
-        let installed = running.raft.install_full_snapshot(offer.ballot.into(), snapshot);
+        let installed = running.raft.install_full_snapshot(offer.vote.into(), snapshot);
         Ok(match answer_pings_during(installed, receiver, answers).await? {
             Ok(response) => Reply::Installed(response.vote.into()),
             Err(error) => Reply::Refused(error.to_string()),

@@ -98,8 +98,8 @@ impl Client {
             Err(_) => return Err(broken(&format!("no reply within {time_limit:?}"))),
         };
         match reply {
-            Reply::NotAVoter(dismissal) => {
-                self.view.report(Event::Dismissed(self.peer, dismissal));
+            Reply::NotAVoter(notice) => {
+                self.view.report(Event::Removed(self.peer, notice));
                 Err(unreachable("the peer reports that this node is not a voter"))
             }
             Reply::LogLost => {
@@ -119,7 +119,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let candidacy = Candidacy {
-            ballot: rpc.vote.into(),
+            vote: rpc.vote.into(),
             last: rpc.last_log_id.map(Into::into),
             is_handover: rpc.leadership_transfer,
         };
@@ -127,7 +127,7 @@ impl Client {
         match self.ask(Lane::Control, request, timeout).await? {
             Reply::Voted(voted) => {
                 let last = voted.last.map(LogId::from);
-                Ok(VoteResponse::new(Vote::from(voted.ballot), last, voted.is_granted))
+                Ok(VoteResponse::new(Vote::from(voted.vote), last, voted.is_granted))
             }
             other => Err(unexpected(&other)),
         }
@@ -141,19 +141,19 @@ impl Client {
         let stream = self.links.dial(self.peer).await.map_err(|error| unreachable_peer(&error))?;
         let (read, write) = tokio::io::split(stream);
         let offer = Offer {
-            ballot: vote.into(),
+            vote: vote.into(),
             bytes: file.len(),
             is_voter: self.view.is_voter(self.peer),
         };
         let (mut sender, mut receiver) = (Sender::new(write), Receiver::new(read));
         match transfer(&mut sender, &mut receiver, offer, &file).await {
-            Ok(Reply::Installed(ballot)) => Ok(SnapshotResponse::new(ballot.into())),
+            Ok(Reply::Installed(vote)) => Ok(SnapshotResponse::new(vote.into())),
             Ok(Reply::LogLost) => {
                 self.view.report(Event::LogLost(self.peer));
                 Err(Unreachable::from_string("the peer has lost its Raft log").into())
             }
-            Ok(Reply::NotAVoter(dismissal)) => {
-                self.view.report(Event::Dismissed(self.peer, dismissal));
+            Ok(Reply::NotAVoter(notice)) => {
+                self.view.report(Event::Removed(self.peer, notice));
                 Err(Unreachable::from_string("the peer reports that this node is not a voter")
                     .into())
             }
@@ -181,7 +181,7 @@ impl RaftNetworkV2<Types> for Client {
             (Lane::Items, FLUSH_TIMEOUT)
         };
         let append = Append {
-            ballot: rpc.vote.into(),
+            vote: rpc.vote.into(),
             previous: rpc.prev_log_id.map(Into::into),
             items: rpc.entries.iter().map(Item::from).collect(),
             committed: rpc.leader_commit.map(Into::into),
@@ -195,7 +195,7 @@ impl RaftNetworkV2<Types> for Client {
                     AppendEntriesResponse::PartialSuccess(position.map(LogId::from))
                 }
                 Appended::Conflict => AppendEntriesResponse::Conflict,
-                Appended::LaterVote(ballot) => AppendEntriesResponse::HigherVote(ballot.into()),
+                Appended::LaterVote(vote) => AppendEntriesResponse::HigherVote(vote.into()),
             }),
             other => Err(unexpected(&other)),
         }
@@ -242,7 +242,7 @@ impl RaftNetworkV2<Types> for Client {
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         let handover = Handover {
-            ballot: (*request.from_leader()).into(),
+            vote: (*request.from_leader()).into(),
             successor: request.to_node_id().0,
             last: request.last_log_id().copied().map(Into::into),
         };

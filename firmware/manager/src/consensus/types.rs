@@ -1,6 +1,6 @@
 //! openraft's type configuration, and the equivalent types for disk and wire.
 //!
-//! openraft's types never leave this directory. Only [`Ballot`], [`Position`], [`VoterSets`] and
+//! openraft's types never leave this directory. Only [`RaftVote`], [`Position`], [`VoterSets`] and
 //! [`Item`] are stored or sent, and their encoding is frozen.
 
 use std::{
@@ -132,14 +132,14 @@ impl fmt::Display for Position {
 
 /// A Raft vote: the term, the candidate and whether it won.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Ballot {
+pub(crate) struct RaftVote {
     pub(crate) term: u64,
     pub(crate) candidate: NodeId,
     /// Whether the candidate is known to have become leader.
     pub(crate) is_won: bool,
 }
 
-impl From<Vote> for Ballot {
+impl From<Vote> for RaftVote {
     fn from(vote: Vote) -> Self {
         Self {
             term: vote.leader_id.term,
@@ -149,10 +149,10 @@ impl From<Vote> for Ballot {
     }
 }
 
-impl From<Ballot> for Vote {
-    fn from(ballot: Ballot) -> Self {
-        let leader_id = LeaderId { term: ballot.term, voted_for: Voter(ballot.candidate) };
-        Self { leader_id, committed: ballot.is_won }
+impl From<RaftVote> for Vote {
+    fn from(vote: RaftVote) -> Self {
+        let leader_id = LeaderId { term: vote.term, voted_for: Voter(vote.candidate) };
+        Self { leader_id, committed: vote.is_won }
     }
 }
 

@@ -36,8 +36,8 @@ use crate::{
         Consensus, END_TIMEOUT, Events, Inner, Running, StartError, close, folder,
         link::Lane,
         local_view::Event,
-        types::{Ballot, Position, Types, Voter},
-        wire::{Candidacy, Dismissal, Reply, Request},
+        types::{RaftVote, Position, Types, Voter},
+        wire::{Candidacy, RemovalNotice, Reply, Request},
     },
 };
 
@@ -122,8 +122,8 @@ impl Consensus {
             let gone = ChangeMembers::RemoveNodes(leftover.iter().copied().map(Voter).collect());
             self.agree(running.raft.change_membership(gone, false)).await?;
         }
-        let dismissed = current.difference(&voters).chain(&leftover).copied();
-        self.dismiss(&running, dismissed.filter(|node| *node != self.inner.node).collect());
+        let removed = current.difference(&voters).chain(&leftover).copied();
+        self.notify_removal(&running, removed.filter(|node| *node != self.inner.node).collect());
         Ok(())
     }
 
@@ -206,7 +206,7 @@ impl Consensus {
     }
 
     /// Notifies removed nodes. Best effort, because they have other ways to find out.
-    fn dismiss(&self, running: &Running, nodes: BTreeSet<NodeId>) {
+    fn notify_removal(&self, running: &Running, nodes: BTreeSet<NodeId>) {
         let since = running
             .raft
             .metrics()
@@ -218,7 +218,7 @@ impl Consensus {
         for node in nodes {
             let links = self.inner.links.clone();
             bramble_threads::spawn(async move {
-                let request = Request::Dismiss(Dismissal { since });
+                let request = Request::NotifyRemoval(RemovalNotice { since });
                 let told = timeout(REMOVAL_NOTICE_TIMEOUT, links.ask(node, Lane::Control, request)).await;
                 if !matches!(told, Ok(Ok(_))) {
                     tracing::debug!(%node, "failed to notify a node of its demotion");
@@ -278,17 +278,17 @@ impl Consensus {
         if is_voter || followed.is_some_and(|it| it.heard.elapsed() < SILENCE) {
             return;
         }
-        let ballot = Ballot { term: 0, candidate: self.inner.node, is_won: false };
+        let vote = RaftVote { term: 0, candidate: self.inner.node, is_won: false };
         let mut voters = self.inner.leadership.borrow().voters.clone();
         voters.remove(&self.inner.node);
         for voter in voters {
             let (links, view) = (self.inner.links.clone(), self.inner.view.clone());
             bramble_threads::spawn(async move {
-                let question = Candidacy { ballot, last: None, is_handover: false };
+                let question = Candidacy { vote, last: None, is_handover: false };
                 let asked = links.ask(voter, Lane::Control, Request::PreVote(question));
-                if let Ok(Ok(Reply::NotAVoter(dismissal))) = timeout(REMOVAL_NOTICE_TIMEOUT, asked).await
+                if let Ok(Ok(Reply::NotAVoter(notice))) = timeout(REMOVAL_NOTICE_TIMEOUT, asked).await
                 {
-                    view.report(Event::Dismissed(voter, dismissal));
+                    view.report(Event::Removed(voter, notice));
                 }
             });
         }
@@ -323,8 +323,8 @@ impl Consensus {
         Ok(())
     }
 
-    /// Whether this node's removal is committed, according to its log and `dismissal`.
-    fn is_out(&self, running: &Running, dismissal: Option<Dismissal>) -> bool {
+    /// Whether this node's removal is committed, according to its log and `notice`.
+    fn is_out(&self, running: &Running, notice: Option<RemovalNotice>) -> bool {
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();
         let me = Voter(self.inner.node);
@@ -338,11 +338,11 @@ impl Consensus {
         let is_member = effective.get_node(&me).is_some();
         let is_settled = metrics.committed_membership_config.log_id() == effective.log_id()
             && effective.get_joint_config().len() == 1;
-        match dismissal {
+        match notice {
             _ if metrics.state.is_leader() => false,
             // A notice newer than the local membership takes precedence.
-            Some(dismissal) if dismissal.since > known => true,
-            Some(dismissal) if dismissal.since == known => !is_member,
+            Some(notice) if notice.since > known => true,
+            Some(notice) if notice.since == known => !is_member,
             _ => is_settled && !is_member && !is_led,
         }
     }
@@ -359,7 +359,7 @@ pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
         consensus.look_whether_filled(&running);
         consensus.look_for_room(&running);
         consensus.finish_change(&running);
-        consensus.dismiss_learners(&running, &mut wanted_at);
+        consensus.remove_learners(&running, &mut wanted_at);
         consensus.add_standby(&running);
         let mut judged = running.raft.metrics().borrow_watched().last_log_index;
         let is_out = match event {
@@ -368,11 +368,11 @@ pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
                 consensus.replace(&running, node);
                 false
             }
-            Ok(Some(Event::Dismissed(peer, it))) if running.is_superseded_by(it.since.term) => {
+            Ok(Some(Event::Removed(peer, it))) if running.is_superseded_by(it.since.term) => {
                 judged = Some(u64::MAX);
                 consensus.yield_to(peer, &mut has_warned)
             }
-            Ok(Some(Event::Dismissed(_, dismissal))) => consensus.is_out(&running, Some(dismissal)),
+            Ok(Some(Event::Removed(_, notice))) => consensus.is_out(&running, Some(notice)),
             Err(_) => {
                 consensus.ask_whether_out(&running);
                 consensus.is_out(&running, None)
@@ -410,7 +410,7 @@ impl Consensus {
 
     /// Removes abandoned learners, which the planner cannot see. `wanted_at` is the last time that
     /// there were none.
-    fn dismiss_learners(&self, running: &Running, wanted_at: &mut Instant) {
+    fn remove_learners(&self, running: &Running, wanted_at: &mut Instant) {
         let (voters, learners) = members(running).unwrap_or_default();
         let is_changing = unfinished(running).is_some() || self.inner.voting.try_lock().is_err();
         let standby = self.choose_standby(&voters, &learners);

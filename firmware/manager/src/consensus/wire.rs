@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 
-use crate::consensus::types::{Ballot, Item, Position};
+use crate::consensus::types::{RaftVote, Item, Position};
 
 /// Maximum frame size. A message exceeds its target size by at most one entry, which is no larger
 /// than a proposal.
@@ -57,7 +57,8 @@ pub(crate) enum Request {
     /// Commands for the leader. Encoded separately, so that older firmware can reject them cleanly.
     Propose(Vec<u8>),
     /// Notifies a node that it is no longer a voter.
-    Dismiss(Dismissal),
+    #[serde(rename = "Dismiss")]
+    NotifyRemoval(RemovalNotice),
     /// Queries the receiver's free disk space.
     Room,
 }
@@ -66,7 +67,8 @@ pub(crate) enum Request {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Append {
     /// The leader's vote.
-    pub(crate) ballot: Ballot,
+    #[serde(rename = "ballot")]
+    pub(crate) vote: RaftVote,
     /// The position before the first entry.
     pub(crate) previous: Option<Position>,
     pub(crate) items: Vec<Item>,
@@ -82,7 +84,8 @@ pub(crate) struct Append {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Candidacy {
     /// The requested vote.
-    pub(crate) ballot: Ballot,
+    #[serde(rename = "ballot")]
+    pub(crate) vote: RaftVote,
     /// The candidate's last entry.
     pub(crate) last: Option<Position>,
     /// Whether a leadership transfer triggered the election.
@@ -93,7 +96,8 @@ pub(crate) struct Candidacy {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Handover {
     /// The leader's vote.
-    pub(crate) ballot: Ballot,
+    #[serde(rename = "ballot")]
+    pub(crate) vote: RaftVote,
     /// The next leader.
     pub(crate) successor: NodeId,
     /// The last entry that the successor must have.
@@ -104,7 +108,8 @@ pub(crate) struct Handover {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Offer {
     /// The leader's vote.
-    pub(crate) ballot: Ballot,
+    #[serde(rename = "ballot")]
+    pub(crate) vote: RaftVote,
     /// How many bytes follow.
     pub(crate) bytes: u64,
     /// See [`Append::is_voter`].
@@ -113,7 +118,7 @@ pub(crate) struct Offer {
 
 /// A removal notice, which makes a node stop voting and delete its log.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Dismissal {
+pub(crate) struct RemovalNotice {
     /// The committed entry that removed it.
     pub(crate) since: Position,
 }
@@ -128,11 +133,11 @@ pub(crate) enum Reply {
     /// The response to a leadership transfer.
     Leading(Result<(), HandoverRefusal>),
     /// The response to a snapshot: the receiver's vote.
-    Installed(Ballot),
+    Installed(RaftVote),
     /// The response to a proposal.
     Proposed(#[serde(with = "bramble_cluster::format::embedded")] Result<Vec<Outcome>, Refusal>),
     /// The response to a vote request from a node that is not a voter.
-    NotAVoter(Dismissal),
+    NotAVoter(RemovalNotice),
     /// The receiver is not running Raft.
     Dormant,
     /// The receiver is a voter whose log is gone.
@@ -155,14 +160,15 @@ pub(crate) enum Appended {
     /// The previous entry is missing or different.
     Conflict,
     /// The receiver has a higher vote.
-    LaterVote(Ballot),
+    LaterVote(RaftVote),
 }
 
 /// The response to a candidate.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Voted {
     /// The voter's current vote.
-    pub(crate) ballot: Ballot,
+    #[serde(rename = "ballot")]
+    pub(crate) vote: RaftVote,
     /// Whether the vote was granted to the candidate.
     pub(crate) is_granted: bool,
     /// The voter's last entry.
@@ -173,7 +179,7 @@ pub(crate) struct Voted {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum HandoverRefusal {
     /// The votes differ: expected, found.
-    VoteChanged(Ballot, Ballot),
+    VoteChanged(RaftVote, RaftVote),
     /// Entries are missing: expected, found.
     ItemsMissing(Option<Position>, Option<Position>),
 }

@@ -40,7 +40,7 @@ impl InMemoryConsensus {
     /// A cluster of nodes 1 to `count`, with node 1 as leader and only voter.
     pub(crate) fn new(count: u128) -> Self {
         // A daemon builds this at startup. Built later, it would block a test past its heartbeats.
-        bramble_cluster::format::Vocabulary::own();
+        bramble_cluster::format::SchemaCapabilities::own();
         let started = Instant::now();
         let now = move || Timestamp::from_millis(EPOCH) + started.elapsed();
         let state = watch::Sender::new(Arc::new(ClusterState::default()));
@@ -62,7 +62,7 @@ impl InMemoryConsensus {
         };
         let cluster = Self { consensus, state, leadership, log, is_stuck, has_quorum };
         cluster.lead(1);
-        cluster.apply(founding(count));
+        cluster.apply(bootstrap_commands(count));
         cluster
     }
 
@@ -152,10 +152,10 @@ fn admission(number: u128) -> Box<NodeAdmission> {
     Box::new(NodeAdmission { id, spec: NodeSpec::default(), description, key })
 }
 
-fn founding(count: u128) -> Vec<Command> {
+fn bootstrap_commands(count: u128) -> Vec<Command> {
     let cluster = Cluster {
         id: ClusterId::from_random(1),
-        founder: id(1),
+        bootstrap_node: id(1),
         version: Version(0),
         created_at: Timestamp::default(),
         updated_at: Timestamp::default(),
@@ -165,8 +165,8 @@ fn founding(count: u128) -> Vec<Command> {
         former_authorities: Vec::new(),
         unlock_key: None,
     };
-    let found = Command::Found { cluster: Box::new(cluster), node: admission(1) };
-    let mut commands = vec![found];
+    let bootstrap = Command::Bootstrap { cluster: Box::new(cluster), node: admission(1) };
+    let mut commands = vec![bootstrap];
     commands.extend((2..=count).map(|number| Command::AdmitNode(admission(number))));
     let image = Image {
         digest: IMAGE,

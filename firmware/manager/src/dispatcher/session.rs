@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bramble_cluster::{
     Availability, ClusterState, Command, DesiredState, Image, NetworkMap, Node, NodeDescription,
     NodeId, NodeState, Peer, PrefetchCommand, Slot, Task, TaskReport,
-    format::{Unknown, Vocabulary},
+    format::{Unknown, SchemaCapabilities},
     snapshot,
 };
 use bramble_peering::session::{
@@ -161,11 +161,11 @@ async fn admit(
 
 /// A feature of the state that the node's firmware lacks. Such a node gets no partial state.
 fn unknown_to(state: &ClusterState, board: &NodeDescription) -> Option<Unknown> {
-    let understands = &board.understands;
-    if understands.is_empty() || understands == Vocabulary::own() {
+    let capabilities = &board.capabilities;
+    if capabilities.is_empty() || capabilities == SchemaCapabilities::own() {
         return None;
     }
-    understands.lacks(&snapshot::used(state))
+    capabilities.lacks(&snapshot::used(state))
 }
 
 /// Whether this node is the leader of a live quorum. Waits briefly if there is no leader.

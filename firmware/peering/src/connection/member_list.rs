@@ -27,7 +27,7 @@ pub struct MemberList {
 
 /// A node's membership state according to the list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum MembershipState {
     /// A member, however long it was offline and even if its certificate has expired.
     Member,
     /// Removed from the cluster.
@@ -42,13 +42,13 @@ pub(crate) enum Standing {
 
 impl MemberList {
     /// Returns the membership state of a node that presents `key`.
-    pub(crate) fn standing(&self, node: NodeId, key: Digest) -> Standing {
+    pub(crate) fn membership_state(&self, node: NodeId, key: Digest) -> MembershipState {
         match self.keys.get(&node) {
-            _ if self.removed.contains(&node) => Standing::Removed,
-            _ if self.keys.is_empty() => Standing::Unheard,
-            Some(known) if *known == key => Standing::Member,
-            Some(_) => Standing::Impostor,
-            None => Standing::Unknown,
+            _ if self.removed.contains(&node) => MembershipState::Removed,
+            _ if self.keys.is_empty() => MembershipState::Unheard,
+            Some(known) if *known == key => MembershipState::Member,
+            Some(_) => MembershipState::Impostor,
+            None => MembershipState::Unknown,
         }
     }
 
@@ -128,20 +128,20 @@ mod tests {
     #[test]
     fn a_node_that_is_missing_in_the_next_list_was_removed() {
         let mut members = MemberList::default();
-        assert_eq!(members.standing(node(1), key(1)), Standing::Unheard);
+        assert_eq!(members.membership_state(node(1), key(1)), MembershipState::Unheard);
         members.replace(list(&[1, 2]));
         members.replace(list(&[1]));
-        assert_eq!(members.standing(node(1), key(1)), Standing::Member);
-        assert_eq!(members.standing(node(1), key(9)), Standing::Impostor);
-        assert_eq!(members.standing(node(2), key(2)), Standing::Removed);
-        assert_eq!(members.standing(node(3), key(3)), Standing::Unknown);
+        assert_eq!(members.membership_state(node(1), key(1)), MembershipState::Member);
+        assert_eq!(members.membership_state(node(1), key(9)), MembershipState::Impostor);
+        assert_eq!(members.membership_state(node(2), key(2)), MembershipState::Removed);
+        assert_eq!(members.membership_state(node(3), key(3)), MembershipState::Unknown);
     }
 
     #[test]
     fn an_older_list_removes_no_members() {
         let mut members = MemberList { version: Version(9), ..list(&[1, 2]) };
         members.replace(MemberList { version: Version(8), ..list(&[1]) });
-        assert_eq!(members.standing(node(2), key(2)), Standing::Member);
+        assert_eq!(members.membership_state(node(2), key(2)), MembershipState::Member);
     }
 
     #[test]

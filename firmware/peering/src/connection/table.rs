@@ -18,7 +18,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::{
     Problem,
-    connection::member_list::{MemberList, Standing},
+    connection::member_list::{MemberList, MembershipState},
 };
 
 /// How long connections from a restarted node's previous instance may still arrive.
@@ -148,22 +148,22 @@ impl ConnectionTable {
 
     /// Returns a node's membership state. Waits briefly if the node is unknown, because it may have
     /// just joined.
-    pub(crate) async fn settled_standing(&self, node: NodeId, key: Digest) -> Standing {
+    pub(crate) async fn settled_membership_state(&self, node: NodeId, key: Digest) -> MembershipState {
         let heard = async {
             loop {
                 let news = self.0.news.notified();
-                match self.standing(node, key) {
-                    Standing::Unknown => news.await,
-                    standing => return standing,
+                match self.membership_state(node, key) {
+                    MembershipState::Unknown => news.await,
+                    membership_state => return membership_state,
                 }
             }
         };
-        timeout(NEWS_WITHIN, heard).await.unwrap_or(Standing::Unknown)
+        timeout(NEWS_WITHIN, heard).await.unwrap_or(MembershipState::Unknown)
     }
 
     /// Returns the membership state of a node that presents `key`.
-    pub(crate) fn standing(&self, node: NodeId, key: Digest) -> Standing {
-        self.lock().members.standing(node, key)
+    pub(crate) fn membership_state(&self, node: NodeId, key: Digest) -> MembershipState {
+        self.lock().members.membership_state(node, key)
     }
 
     /// Updates the member list and disconnects removed nodes. Returns the merged list.

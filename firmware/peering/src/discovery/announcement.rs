@@ -30,7 +30,7 @@ pub struct ClusterFacts {
     /// The cluster ID.
     pub id: ClusterId,
     /// When the cluster was bootstrapped.
-    pub founded_at: Timestamp,
+    pub bootstrapped_at: Timestamp,
     /// Whether anything was ever created in the cluster. `false` is reliable only from a manager.
     pub is_used: bool,
     /// Whether the node is a manager.
@@ -83,7 +83,7 @@ impl Announcement {
             properties.push(("ci", cluster.id.to_string()));
             properties.push(("mg", flag(cluster.is_manager)));
             properties.push(("us", flag(cluster.is_used)));
-            properties.push(("fo", cluster.founded_at.as_millis().to_string()));
+            properties.push(("fo", cluster.bootstrapped_at.as_millis().to_string()));
         }
         properties
     }
@@ -100,7 +100,7 @@ impl Announcement {
             "seeking" => None,
             "member" => Some(ClusterFacts {
                 id: text("ci")?.parse().ok()?,
-                founded_at: Timestamp::from_millis(text("fo")?.parse().ok()?),
+                bootstrapped_at: Timestamp::from_millis(text("fo")?.parse().ok()?),
                 is_used: flag("us"),
                 is_manager: flag("mg"),
             }),
@@ -127,9 +127,9 @@ mod tests {
 
     fn announcements() -> impl Strategy<Value = Announcement> {
         let cluster = (any::<u128>(), any::<u64>(), any::<bool>(), any::<bool>());
-        let cluster = cluster.prop_map(|(id, founded_at, is_used, is_manager)| ClusterFacts {
+        let cluster = cluster.prop_map(|(id, bootstrapped_at, is_used, is_manager)| ClusterFacts {
             id: ClusterId::from_random(id),
-            founded_at: Timestamp::from_millis(founded_at),
+            bootstrapped_at: Timestamp::from_millis(bootstrapped_at),
             is_used,
             is_manager,
         });

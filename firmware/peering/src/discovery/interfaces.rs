@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use bramble_cluster::{NodeDescription, Subnet, format::Vocabulary, limits};
+use bramble_cluster::{NodeDescription, Subnet, format::SchemaCapabilities, limits};
 use nix::{
     ifaddrs::{InterfaceAddress, getifaddrs},
     net::if_::InterfaceFlags,
@@ -149,8 +149,8 @@ impl OwnDescription {
     }
 
     /// Sets the advertised schema capabilities.
-    pub(crate) fn set_vocabulary(&self, understands: Vocabulary) {
-        self.description.send_modify(|description| description.understands = understands);
+    pub(crate) fn set_capabilities(&self, capabilities: SchemaCapabilities) {
+        self.description.send_modify(|description| description.capabilities = capabilities);
     }
 
     pub(crate) fn set_witness_addresses(&self, addresses: Vec<SocketAddr>) {

@@ -53,7 +53,8 @@ pub(crate) struct Admitted {
     /// Proof that the responder also knows the secret.
     pub(crate) proof: Option<Proof>,
     pub(crate) cluster: ClusterId,
-    pub(crate) founded_at: Timestamp,
+    #[serde(rename = "founded_at")]
+    pub(crate) bootstrapped_at: Timestamp,
     pub(crate) certificate: Vec<u8>,
     pub(crate) authority: Vec<u8>,
     pub(crate) managers: Vec<Peer>,
@@ -146,7 +147,7 @@ mod tests {
         let admitted = Answer::Admitted(Box::new(Admitted {
             proof: Some(Proof([1; 32])),
             cluster: ClusterId::from_random(6),
-            founded_at: Timestamp::from_millis(10),
+            bootstrapped_at: Timestamp::from_millis(10),
             certificate: vec![7],
             authority: vec![8],
             managers: vec![],

@@ -23,7 +23,7 @@ use crate::{
     Directory, JoinMethod, JoinRefusal, NodeCertificate, PublicKey,
     connection::{frame, handshake_limit::HandshakePermit, table::ConnectionTable},
     hello::HANDSHAKE_TIMEOUT,
-    join::applicants::{Applicants, MAC_LABEL, SERIAL_LABEL},
+    join::pending_nodes::{PendingNodes, MAC_LABEL, SERIAL_LABEL},
     join::messages::{
         Admitted, Answer, Ask, CredentialProof, Elsewhere, JOIN_FRAME_BYTES, possession_message,
     },
@@ -66,7 +66,7 @@ pub struct Admission {
     /// The cluster ID.
     pub cluster: ClusterId,
     /// When the cluster was bootstrapped.
-    pub founded_at: Timestamp,
+    pub bootstrapped_at: Timestamp,
     /// The trusted CA certificates as concatenated DER, as in [`crate::Member`].
     pub authority: Vec<u8>,
     /// The node's certificate chain as concatenated DER.
@@ -86,7 +86,7 @@ impl Admission {
         let mut certificate = Authority::load(&cluster.authority)?.sign(&subject, now, lifetime)?;
         certificate.extend(authority::links(cluster));
         let authority = authority::trusted(cluster);
-        Ok(Self { cluster: cluster.id, founded_at: cluster.created_at, authority, certificate })
+        Ok(Self { cluster: cluster.id, bootstrapped_at: cluster.created_at, authority, certificate })
     }
 }
 
@@ -127,7 +127,7 @@ pub(crate) struct JoinServer {
     key: CurrentKey,
     is_manager: watch::Receiver<bool>,
     secrets: Mutex<Option<JoinSecrets>>,
-    applicants: Mutex<Applicants>,
+    pending_nodes: Mutex<PendingNodes>,
     sender: mpsc::Sender<AdmissionRequest>,
     receiver: Mutex<Option<mpsc::Receiver<AdmissionRequest>>>,
 }
@@ -148,7 +148,7 @@ impl JoinServer {
             key,
             is_manager,
             secrets: Mutex::new(None),
-            applicants: Mutex::default(),
+            pending_nodes: Mutex::default(),
             sender,
             receiver: Mutex::new(Some(receiver)),
         }
@@ -164,8 +164,8 @@ impl JoinServer {
     }
 
     /// The nodes waiting for approval.
-    pub(crate) fn applicants(&self) -> MutexGuard<'_, Applicants> {
-        self.applicants.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn pending_nodes(&self) -> MutexGuard<'_, PendingNodes> {
+        self.pending_nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Serves one connection after the TLS handshake. The peer is not yet authenticated.
@@ -267,7 +267,7 @@ impl JoinServer {
             CredentialProof::Nothing => {
                 let (description, method) = (question.description.clone(), JoinMethod::Consent);
                 let node = admission(question.node, description, question.public_key, method);
-                self.applicants().ask(&node, question.from.ip(), Instant::now())?;
+                self.pending_nodes().ask(&node, question.from.ip(), Instant::now())?;
                 Ok((method, None))
             }
             CredentialProof::Certificate => {
@@ -296,10 +296,10 @@ impl JoinServer {
             return Answer::Elsewhere(Elsewhere { proof, managers });
         }
         match self.request(node, public_key, method, from).await {
-            Ok(Admission { cluster, founded_at, authority, certificate }) => {
+            Ok(Admission { cluster, bootstrapped_at, authority, certificate }) => {
                 let at = self.trust.clock().own();
                 let admitted =
-                    Admitted { proof, cluster, founded_at, certificate, authority, managers, at };
+                    Admitted { proof, cluster, bootstrapped_at, certificate, authority, managers, at };
                 Answer::Admitted(Box::new(admitted))
             }
             Err(refusal) => Answer::Refused(refusal),
@@ -315,7 +315,7 @@ impl JoinServer {
     ) -> Result<Admission, JoinRefusal> {
         let (reply, answered) = oneshot::channel();
         node.description.engine_labels.retain(|key, _| key != MAC_LABEL && key != SERIAL_LABEL);
-        let name = self.applicants().chosen_name(node.key);
+        let name = self.pending_nodes().chosen_name(node.key);
         let request = AdmissionRequest { node, public_key, method, from, name, reply };
         self.sender.try_send(request).map_err(|_| JoinRefusal::Busy)?;
         match timeout(ADMISSION_TIMEOUT, answered).await {

@@ -97,15 +97,15 @@ impl Board {
 
 impl Manager {
     /// Starts a node and bootstraps a cluster on it.
-    pub(crate) async fn found(key: Option<ClusterKey>) -> anyhow::Result<Self> {
-        Self::found_on(Board::new(key).await?)
+    pub(crate) async fn bootstrap(key: Option<ClusterKey>) -> anyhow::Result<Self> {
+        Self::bootstrap_on(Board::new(key).await?)
     }
 
-    pub(crate) fn found_on(board: Board) -> anyhow::Result<Self> {
-        let founding = board.peering.draft_founding()?;
-        let members = BTreeMap::from([(founding.node.id, founding.node.key)]);
+    pub(crate) fn bootstrap_on(board: Board) -> anyhow::Result<Self> {
+        let bootstrap = board.peering.draft_cluster()?;
+        let members = BTreeMap::from([(bootstrap.node.id, bootstrap.node.key)]);
         let book = Book {
-            cluster: founding.cluster,
+            cluster: bootstrap.cluster,
             members,
             asked: Vec::new(),
             lifetime: CERTIFICATE_LIFETIME,

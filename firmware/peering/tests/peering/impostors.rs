@@ -128,7 +128,7 @@ fn is_not_proven(joined: &Result<(), JoinError>) -> bool {
 
 #[tokio::test]
 async fn a_relayed_join_fails() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let impostor = Impostor::new().await?;
     let (posed, address) =
         (impostor.poses_as(&manager.peer())?, manager.peering().listen_address());
@@ -168,7 +168,7 @@ async fn a_relayed_join_fails() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_replayed_proof_is_rejected() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let secrets = look(&manager.ledger, |book| JoinTokens::of(&book.cluster));
     // A node with a cluster key sends its proof to an impostor. A node with a token does not,
     // because it verifies the CA first.
@@ -214,7 +214,7 @@ async fn a_replayed_proof_is_rejected() -> anyhow::Result<()> {
 #[tokio::test]
 async fn an_admission_without_proof_of_the_key_is_rejected() -> anyhow::Result<()> {
     let impostor = Impostor::new().await?;
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let cluster = look(&manager.ledger, |book| book.cluster.clone());
     let board = Board::new(Some(KEY)).await?;
     // The impostor offers a certificate from the real CA and reflects the proof.
@@ -237,7 +237,7 @@ async fn an_admission_without_proof_of_the_key_is_rejected() -> anyhow::Result<(
             let answer = Answer::Admitted {
                 proof: proof_back.then_some(proof),
                 cluster: cluster.id,
-                founded_at: at,
+                bootstrapped_at: at,
                 certificate: authority.sign(&subject, at, std::time::Duration::from_secs(60))?,
                 authority: cluster.authority.certificate.clone(),
                 managers: Vec::new(),
@@ -265,7 +265,7 @@ async fn an_admission_without_proof_of_the_key_is_rejected() -> anyhow::Result<(
 
 #[tokio::test]
 async fn a_peer_without_a_certificate_cannot_use_member_protocols() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let _incoming: Vec<_> =
         Protocol::ALL.iter().filter_map(|protocol| manager.peering().incoming(*protocol)).collect();
     for protocol in [Protocol::Raft, Protocol::Session, Protocol::Blob, Protocol::Api] {
@@ -284,7 +284,7 @@ async fn a_peer_without_a_certificate_cannot_use_member_protocols() -> anyhow::R
 
 #[tokio::test]
 async fn malformed_join_requests_are_dropped() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     for nonsense in [
         vec![0xff; 64],
         vec![0, 0, 0, 4, 9, 9, 9, 9],
@@ -305,7 +305,7 @@ async fn malformed_join_requests_are_dropped() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn the_cluster_key_cannot_certify_another_nodes_public_key() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let member = manager.joined_by(KEY).await?;
     let shown = member.peering.membership().borrow().member().cloned().expect("a member");
     let shown = bramble_peering::NodeCertificate::verify(&shown.certificate, &shown.authority)?;

@@ -12,7 +12,7 @@ use crate::boards::{Board, KEY, Manager, OTHER_KEY, look, send, soon};
 
 #[tokio::test]
 async fn a_node_with_the_key_joins_and_connects_both_ways() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     assert!(board.is_member());
     assert_eq!(manager.asked(), [(board.id(), JoinMethod::Key)]);
@@ -43,7 +43,7 @@ async fn a_node_with_the_key_joins_and_connects_both_ways() -> anyhow::Result<()
 
 #[tokio::test]
 async fn membership_survives_a_restart() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let (id, membership) = (board.id(), board.peering.membership().borrow().clone());
     let board = Board::on(board.off().await, Some(KEY)).await?;
@@ -58,7 +58,7 @@ async fn membership_survives_a_restart() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_node_with_another_key_never_joins() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let stranger = Board::new(Some(OTHER_KEY)).await?;
     let keyless = Board::new(None).await?;
     for _ in 0..5 {
@@ -69,14 +69,14 @@ async fn a_node_with_another_key_never_joins() -> anyhow::Result<()> {
         let refused = keyless.peering.join(&manager.peer()).await;
         assert!(matches!(refused, Err(JoinError::NoKey)), "{refused:?}");
     }
-    assert_eq!(*stranger.peering.membership().borrow(), Membership::Seeking);
+    assert_eq!(*stranger.peering.membership().borrow(), Membership::Discovering);
     assert!(manager.asked().is_empty(), "the request must not reach the manager");
     Ok(())
 }
 
 #[tokio::test]
 async fn repeated_wrong_keys_are_throttled() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let stranger = Board::new(Some(OTHER_KEY)).await?;
     let mut refusals = 0;
     for _ in 0..60 {
@@ -99,7 +99,7 @@ async fn repeated_wrong_keys_are_throttled() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_token_admits_a_node_with_its_role() -> anyhow::Result<()> {
-    let manager = Manager::found(None).await?;
+    let manager = Manager::bootstrap(None).await?;
     let tokens = look(&manager.ledger, |book| JoinTokens::of(&book.cluster));
     let addresses = [manager.peering().listen_address()];
     let (worker, other) = (Board::new(None).await?, Board::new(Some(KEY)).await?);
@@ -121,7 +121,7 @@ async fn a_token_admits_a_node_with_its_role() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_rotated_token_is_refused() -> anyhow::Result<()> {
-    let manager = Manager::found(None).await?;
+    let manager = Manager::bootstrap(None).await?;
     let old = look(&manager.ledger, |book| JoinTokens::of(&book.cluster));
     let new = bramble_peering::authority::draw_join_secrets()?;
     let new = look(&manager.ledger, |book| {
@@ -145,7 +145,7 @@ async fn a_rotated_token_is_refused() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_token_is_not_presented_to_another_cluster() -> anyhow::Result<()> {
-    let (manager, other) = (Manager::found(None).await?, Manager::found(None).await?);
+    let (manager, other) = (Manager::bootstrap(None).await?, Manager::bootstrap(None).await?);
     let token = look(&other.ledger, |book| JoinTokens::of(&book.cluster)).worker;
     let board = Board::new(None).await?;
     let addresses = [manager.peering().listen_address()];
@@ -159,7 +159,7 @@ async fn a_token_is_not_presented_to_another_cluster() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_worker_redirects_to_the_managers() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let worker = manager.joined_by(KEY).await?;
     let board = Board::new(Some(KEY)).await?;
     board.peering.join(&worker.peer()).await?;
@@ -182,7 +182,7 @@ async fn a_worker_redirects_to_the_managers() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_worker_without_known_managers_fails_the_join() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let worker = manager.joined_by(KEY).await?;
     worker.peering.directory().set_managers(&[]);
     let board = Board::new(Some(KEY)).await?;
@@ -208,7 +208,7 @@ async fn a_node_without_a_cluster_cannot_be_joined() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_cluster_merges_into_another() -> anyhow::Result<()> {
-    let (older, younger) = (Manager::found(Some(KEY)).await?, Manager::found(Some(KEY)).await?);
+    let (older, younger) = (Manager::bootstrap(Some(KEY)).await?, Manager::bootstrap(Some(KEY)).await?);
     let own = younger.peering().membership().borrow().clone();
     let refused = younger.peering().join(&older.peer()).await;
     assert!(matches!(refused, Err(JoinError::AlreadyMember)), "{refused:?}");
@@ -218,7 +218,7 @@ async fn a_cluster_merges_into_another() -> anyhow::Result<()> {
     younger.peering().take_place(place)?;
     let member = younger.peering().membership().borrow().member().cloned().expect("a member");
     assert_eq!(member.cluster, look(&older.ledger, |book| book.cluster.id));
-    assert_eq!(member.founded_at, look(&older.ledger, |book| book.cluster.created_at));
+    assert_eq!(member.bootstrapped_at, look(&older.ledger, |book| book.cluster.created_at));
     let _incoming = older.peering().incoming(Protocol::Session);
     younger.peering().connect_to(older.board.id(), Protocol::Session).await?;
     Ok(())
@@ -227,7 +227,7 @@ async fn a_cluster_merges_into_another() -> anyhow::Result<()> {
 /// Otherwise the node would look like a sole manager that has lost its log, and never start again.
 #[tokio::test]
 async fn a_merged_node_is_not_saved_as_a_manager_of_its_new_cluster() -> anyhow::Result<()> {
-    let (older, younger) = (Manager::found(Some(KEY)).await?, Manager::found(Some(KEY)).await?);
+    let (older, younger) = (Manager::bootstrap(Some(KEY)).await?, Manager::bootstrap(Some(KEY)).await?);
     let place = younger.peering().ask_for_place(&older.peer()).await?;
     younger.peering().take_place(place)?;
     // The old log reports this until the daemon exits. Wait longer than the save delay.
@@ -240,7 +240,7 @@ async fn a_merged_node_is_not_saved_as_a_manager_of_its_new_cluster() -> anyhow:
 
 #[tokio::test]
 async fn a_node_can_rejoin_after_leaving() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     board.peering.leave()?;
     assert!(!board.is_member());
@@ -255,7 +255,7 @@ async fn a_node_can_rejoin_after_leaving() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_node_with_a_corrupt_membership_rejoins_with_the_same_identity() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let id = board.id();
     let directory = board.off().await;
@@ -275,7 +275,7 @@ async fn a_node_with_a_corrupt_membership_rejoins_with_the_same_identity() -> an
 
 #[tokio::test]
 async fn the_manager_list_is_saved_only_when_it_changes() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let file = board.directory.path().join("membership");
     let before = std::fs::metadata(&file)?.modified()?;
@@ -299,7 +299,7 @@ async fn the_manager_list_is_saved_only_when_it_changes() -> anyhow::Result<()> 
 
 #[tokio::test]
 async fn a_rotated_cluster_key_is_rejected() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     for member in [manager.peering(), &board.peering] {
         member.set_cluster_key(OTHER_KEY);

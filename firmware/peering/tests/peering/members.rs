@@ -20,7 +20,7 @@ use crate::boards::{BUILT_AT, Board, KEY, Manager, config, eventually, look, sen
 #[tokio::test]
 async fn another_clusters_certificate_is_refused() -> anyhow::Result<()> {
     // Two clusters with the same key that have not discovered each other.
-    let (one, other) = (Manager::found(Some(KEY)).await?, Manager::found(Some(KEY)).await?);
+    let (one, other) = (Manager::bootstrap(Some(KEY)).await?, Manager::bootstrap(Some(KEY)).await?);
     let _incoming = one.peering().incoming(Protocol::Raft);
     let refused = other.peering().connect(&one.peer(), Protocol::Raft).await;
     assert!(matches!(refused, Err(ConnectError::Unreachable { .. })), "{refused:?}");
@@ -30,7 +30,7 @@ async fn another_clusters_certificate_is_refused() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_peer_with_the_wrong_node_id_is_rejected() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let (one, other) = (manager.joined_by(KEY).await?, manager.joined_by(KEY).await?);
     let _incoming = other.peering.incoming(Protocol::Session);
     // The address belongs to a different member.
@@ -47,7 +47,7 @@ fn without(node: NodeId) -> MemberList {
 
 #[tokio::test]
 async fn a_removed_node_is_refused() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
     let mut there = board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
@@ -86,7 +86,7 @@ fn tell_members(board: &Peering, manager: &Manager, removed: &[NodeId]) {
 
 #[tokio::test]
 async fn a_worker_refuses_a_node_that_was_removed() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let (worker, removed) = (manager.joined_by(KEY).await?, manager.joined_by(KEY).await?);
     let mut incoming = worker.peering.incoming(Protocol::Api).expect("not taken");
     tell_members(&worker.peering, &manager, &[]);
@@ -109,7 +109,7 @@ async fn a_worker_refuses_a_node_that_was_removed() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn the_ca_key_does_not_grant_membership() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let worker = manager.joined_by(KEY).await?;
     let _incoming = worker.peering.incoming(Protocol::Api);
     tell_members(&worker.peering, &manager, &[]);
@@ -124,7 +124,7 @@ async fn the_ca_key_does_not_grant_membership() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_new_nodes_connection_waits_for_the_member_list() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let worker = manager.joined_by(KEY).await?;
     let _incoming = worker.peering.incoming(Protocol::Api);
     tell_members(&worker.peering, &manager, &[]);
@@ -141,7 +141,7 @@ async fn a_new_nodes_connection_waits_for_the_member_list() -> anyhow::Result<()
 
 #[tokio::test]
 async fn a_node_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let (id, former) = (board.id(), board.peering.listen_address());
     let _sessions = manager.peering().incoming(Protocol::Session);
@@ -169,7 +169,7 @@ async fn a_node_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn dead_addresses_cost_little() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
     // Two addresses accept connections but never respond, and one refuses them.
@@ -191,7 +191,7 @@ async fn dead_addresses_cost_little() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn unserved_protocols_are_rejected() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let refused = board.peering.connect_to(manager.board.id(), Protocol::Blob).await;
     let is_told =
@@ -216,7 +216,7 @@ async fn unserved_protocols_are_rejected() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_cloned_sd_card_is_detected() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
     let copy = Arc::new(tempfile::tempdir()?);
@@ -251,7 +251,7 @@ async fn a_cloned_sd_card_is_detected() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_node_reaches_itself() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
     let mut there = manager.peering().connect_to(manager.board.id(), Protocol::Session).await?;
     send(&mut there, &[7]).await?;
@@ -263,7 +263,7 @@ async fn a_node_reaches_itself() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_dropped_read_loses_nothing_and_a_shutdown_ends_the_stream() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let mut incoming = manager.peering().incoming(Protocol::Api).expect("not taken");
     let mut there = manager.peering().connect_to(manager.board.id(), Protocol::Api).await?;
     let mut here = incoming.recv().await.expect("open");
@@ -285,7 +285,7 @@ async fn a_dropped_read_loses_nothing_and_a_shutdown_ends_the_stream() -> anyhow
 
 #[tokio::test]
 async fn idle_untrusted_connections_do_not_block_members() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
     let address = manager.peering().listen_address();
@@ -329,7 +329,7 @@ async fn a_node_whose_clock_is_behind_joins_and_learns_the_time() -> anyhow::Res
     let year = Duration::from_secs(365 * 86_400);
     later.built_at = Peering::start(later.clone()).await?.clock().now() + year;
     let board = Board { peering: Peering::start(later).await?, directory };
-    let manager = Manager::found_on(board)?;
+    let manager = Manager::bootstrap_on(board)?;
     let board = Board::new(Some(KEY)).await?;
     assert!(board.peering.clock().now() < BUILT_AT + year * 20);
     let before = board.peering.clock().now();

@@ -27,7 +27,8 @@ pub(crate) enum Answer {
     Admitted {
         proof: Option<[u8; 32]>,
         cluster: ClusterId,
-        founded_at: Timestamp,
+        #[serde(rename = "founded_at")]
+        bootstrapped_at: Timestamp,
         certificate: Vec<u8>,
         authority: Vec<u8>,
         managers: Vec<Peer>,

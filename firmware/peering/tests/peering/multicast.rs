@@ -27,9 +27,9 @@ fn at(number: u8) -> SocketAddr {
 /// Bootstraps a cluster on the node and starts admitting others.
 async fn found_cluster(station: &Station) -> Manager {
     let directory = station.directory.clone();
-    let founded =
-        station.on(|peering| async move { Manager::found_on(Board { peering, directory }) });
-    founded.await.expect("bootstrap succeeds")
+    let bootstrapped =
+        station.on(|peering| async move { Manager::bootstrap_on(Board { peering, directory }) });
+    bootstrapped.await.expect("bootstrap succeeds")
 }
 
 #[tokio::test]
@@ -74,25 +74,25 @@ async fn a_new_cluster_is_discovered_and_joined_and_tracks_address_changes() -> 
     let segment = Segment::new()?;
     let (one, two, three) =
         (segment.board(1, Some(KEY))?, segment.board(2, Some(KEY))?, segment.board(3, Some(KEY))?);
-    let founder = one.peering.node_id();
-    eventually("the first node is discovered", || found(&two.peering).contains(&founder)).await;
+    let bootstrap_node = one.peering.node_id();
+    eventually("the first node is discovered", || found(&two.peering).contains(&bootstrap_node)).await;
     let manager = found_cluster(&one).await;
-    let founded = Instant::now();
+    let bootstrapped = Instant::now();
     let cluster = look(&manager.ledger, |book| book.cluster.clone());
     for board in [&two, &three] {
         eventually("the cluster is seen", || {
             let neighbours = board.peering.neighbours().borrow().clone();
-            let facts = neighbours.get(&founder).and_then(|found| found.announcement.cluster);
+            let facts = neighbours.get(&bootstrap_node).and_then(|found| found.announcement.cluster);
             facts.is_some_and(|facts| {
-                facts.id == cluster.id && facts.founded_at == cluster.created_at && facts.is_manager
+                facts.id == cluster.id && facts.bootstrapped_at == cluster.created_at && facts.is_manager
             })
         })
         .await;
     }
-    let seen = founded.elapsed();
+    let seen = bootstrapped.elapsed();
     assert!(seen < Duration::from_secs(2), "{seen:?}");
     for board in [&two, &three] {
-        let peer = board.peering.neighbours().borrow()[&founder].peer();
+        let peer = board.peering.neighbours().borrow()[&bootstrap_node].peer();
         board.on(|peering| async move { peering.join(&peer).await }).await?;
     }
 

@@ -18,7 +18,7 @@ fn member(board: &Board) -> Arc<Member> {
 
 #[tokio::test]
 async fn a_certificate_is_renewed_at_two_thirds_of_its_life() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     // Backdated by a day and valid for half a day plus 3 s, so renewal is due in 2 s.
     look(&manager.ledger, |book| book.lifetime = BACK_DATED / 2 + Duration::from_secs(3));
     let start = Instant::now();
@@ -44,7 +44,7 @@ async fn a_certificate_is_renewed_at_two_thirds_of_its_life() -> anyhow::Result<
 
 #[tokio::test]
 async fn a_manager_renews_its_own_certificate() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let first = member(&manager.board);
     look(&manager.ledger, |book| book.lifetime = BACK_DATED / 2 + Duration::from_secs(3));
     // The first manager's certificate is long-lived, so use a node whose renewal is due.
@@ -70,7 +70,7 @@ async fn a_manager_renews_its_own_certificate() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn an_expired_certificate_is_valid_only_for_renewal() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
     look(&manager.ledger, |book| {
         book.lifetime = Duration::from_secs(2);
@@ -101,7 +101,7 @@ async fn an_expired_certificate_is_valid_only_for_renewal() -> anyhow::Result<()
 /// Expired certificates model any long outage, of one node or all, and any clock error.
 #[tokio::test]
 async fn known_members_reconnect_with_expired_certificates() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     look(&manager.ledger, |book| {
         book.lifetime = Duration::from_secs(1);
         book.is_renewing = false;
@@ -125,7 +125,7 @@ async fn known_members_reconnect_with_expired_certificates() -> anyhow::Result<(
 
 #[tokio::test]
 async fn a_new_manager_is_saved_without_delay() -> anyhow::Result<()> {
-    let first = Manager::found(Some(KEY)).await?;
+    let first = Manager::bootstrap(Some(KEY)).await?;
     let successor = first.joined_by(KEY).await?;
     first.peering().directory().set_managers(&[successor.peer()]);
     // No timer may be involved: a demoted node can lose power at any moment.

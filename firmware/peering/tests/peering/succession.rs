@@ -52,7 +52,7 @@ async fn meet(manager: &Manager, board: &Board) -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn nodes_adopt_a_new_ca_one_by_one_even_after_missed_rotations() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let (early, late) = (manager.joined_by(KEY).await?, manager.joined_by(KEY).await?);
     let _queues = [&manager.board, &early].map(|it| it.peering.incoming(Protocol::Session));
     meet(&manager, &early).await?;
@@ -99,7 +99,7 @@ async fn nodes_adopt_a_new_ca_one_by_one_even_after_missed_rotations() -> anyhow
 
 #[tokio::test]
 async fn a_certificate_from_a_distrusted_ca_is_rejected() -> anyhow::Result<()> {
-    let manager = Manager::found(Some(KEY)).await?;
+    let manager = Manager::bootstrap(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let _queue = manager.peering().incoming(Protocol::Session);
     board.peering.connect(&manager.peer(), Protocol::Session).await?;

@@ -22,7 +22,7 @@ pub(super) fn slots(state: &ClusterState, node: NodeId) -> PinnedSlots {
     let node = state.member(node).filter(|it| it.spec.availability != Availability::Drain);
     // An earlier release would leave the record stale after a fallback. Prefetches came with cold starts.
     let node = node
-        .filter(|it| it.description.understands.is_empty() || state.supports(Feature::Prefetch));
+        .filter(|it| it.description.capabilities.is_empty() || state.supports(Feature::Prefetch));
     let Some(node) = node.filter(|_| !is_locked && state.nodes().len() > 1) else {
         return PinnedSlots::new();
     };

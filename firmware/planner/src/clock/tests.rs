@@ -1,4 +1,4 @@
-use bramble_cluster::{TaskState, format::Vocabulary};
+use bramble_cluster::{TaskState, format::SchemaCapabilities};
 use proptest::prelude::{ProptestConfig, proptest};
 
 use super::*;
@@ -14,7 +14,7 @@ fn world() -> World {
     let mut world = World::new(3);
     for node in world.state.clone().nodes().values() {
         let mut description = node.description.clone();
-        description.understands = Vocabulary::own().clone();
+        description.capabilities = SchemaCapabilities::own().clone();
         world.apply(vec![Command::DescribeNode { id: node.id, description }]);
     }
     world

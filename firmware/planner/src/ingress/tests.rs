@@ -1,6 +1,6 @@
 use bramble_cluster::{
     Command, PortConfig, PortProtocol, PublishMode, ServiceId, ServiceSpec, TaskId,
-    format::Vocabulary,
+    format::SchemaCapabilities,
     ingress::{IngressCommand, IngressSettings, PROXY_SERVICE, ROUTE_LABEL},
 };
 use proptest::prelude::{prop, proptest};
@@ -13,7 +13,7 @@ use crate::world::{World, admission, id, spec};
 fn update_nodes(world: &mut World) {
     for number in 1..=2 {
         let mut description = admission(number).description;
-        description.understands = Vocabulary::own().clone();
+        description.capabilities = SchemaCapabilities::own().clone();
         world.apply(vec![Command::DescribeNode { id: id(number), description }]);
     }
 }

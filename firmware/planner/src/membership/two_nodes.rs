@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bramble_cluster::{
     Availability, Command, Entry, NodeId, NodeSpec, Role, ServiceMode, ServiceSpec, UnlockKey,
-    Version, format::Vocabulary,
+    Version, format::SchemaCapabilities,
 };
 
 use super::standby;
@@ -21,7 +21,7 @@ fn ids(numbers: &[u128]) -> BTreeSet<NodeId> {
 fn join(world: &mut World, number: u128, is_witness: bool) {
     let mut node = admission(number);
     node.description.is_witness = is_witness;
-    node.description.understands = Vocabulary::own().clone();
+    node.description.capabilities = SchemaCapabilities::own().clone();
     node.spec.role = is_witness.then_some(Role::Manager);
     world.apply(vec![Command::AdmitNode(Box::new(node))]);
     world.hear(number);
@@ -58,7 +58,7 @@ fn older_releases_and_pinned_workers_with_autolock_get_no_copy() {
     world.change_node(2, |spec| spec.role = None);
     assert_eq!(chosen(&world), Some(id(2)));
     let mut description = admission(2).description;
-    description.understands = Vocabulary::default();
+    description.capabilities = SchemaCapabilities::default();
     world.apply(vec![Command::DescribeNode { id: id(2), description }]);
     assert_eq!(chosen(&world), None);
 }

@@ -14,7 +14,7 @@ use bramble_cluster::{
     BACKUP_RESTORE_LABEL, Command, Entry, Labels, Mount, MountKind, NodeId, OperationId,
     STACK_LABEL, ServiceId, ServiceSpec, Slot, StackDeployment, VolumeCommand, VolumeCopy,
     VolumeId, VolumeReport,
-    format::Vocabulary,
+    format::SchemaCapabilities,
     operation::{
         Operation, OperationCommand, OperationStep, PartAction, Phase, Restore, RestoreSource,
     },
@@ -101,7 +101,7 @@ impl Simulation {
     fn deployed() -> Self {
         let mut world = World::new(3);
         for mut node in (1..=3).map(admission) {
-            node.description.understands = Vocabulary::own().clone();
+            node.description.capabilities = SchemaCapabilities::own().clone();
             world.apply(vec![Command::AdmitNode(Box::new(node))]);
         }
         let disks = LAYOUT.map(|(_, name, node)| ((id(node), name.to_owned()), Data::Old)).into();

@@ -2,7 +2,7 @@ use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{
     Digest, FailureAction, ImageReference, PrefetchOrder, PrefetchReport, ServiceId, ServiceMode,
-    UpdateOrder, UpdateState, UpdateStatus, format::Vocabulary,
+    UpdateOrder, UpdateState, UpdateStatus, format::SchemaCapabilities,
 };
 use proptest::prelude::{ProptestConfig, any, proptest};
 
@@ -26,7 +26,7 @@ fn cluster(upgraded: u128, mode: ServiceMode) -> (World, ServiceId) {
     let mut world = World::new(NODES);
     for number in 1..=upgraded {
         let mut description = admission(number).description;
-        description.understands = Vocabulary::own().clone();
+        description.capabilities = SchemaCapabilities::own().clone();
         world.apply(vec![Command::DescribeNode { id: id(number), description }]);
     }
     let mut web = spec("web", 1);

@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bramble_cluster::{
     Command, Constraint, ConstraintOperator, Labels, Mount, MountKind, NodeId, ServiceId,
     ServiceMode, ServiceSpec, VOLUME_LABEL, Volume, VolumeCommand, VolumeCopy, VolumeId,
-    VolumeReport, format::Vocabulary, snapshot,
+    VolumeReport, format::SchemaCapabilities, snapshot,
 };
 
 use super::{LocalCopy, MoveError, StorageStep, best_node_for, plan_move, plan_storage};
@@ -46,7 +46,7 @@ impl Site {
     /// Starts this release on a node, under the host name of node `name`.
     fn boot(&mut self, number: u128, name: u128) {
         let mut node = admission(number);
-        node.description.understands = Vocabulary::own().clone();
+        node.description.capabilities = SchemaCapabilities::own().clone();
         node.description.hostname = format!("pi-{name}");
         self.world.apply(vec![Command::AdmitNode(Box::new(node))]);
         self.world.hear(number);
@@ -393,7 +393,7 @@ fn a_node_that_runs_from_memory_gets_no_data() {
     let mut site = Site::new();
     for number in [2, 3] {
         let mut node = admission(number);
-        node.description.understands = Vocabulary::own().clone();
+        node.description.capabilities = SchemaCapabilities::own().clone();
         node.description
             .engine_labels
             .insert(bramble_cluster::DISKLESS_LABEL.into(), "true".into());

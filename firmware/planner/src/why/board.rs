@@ -9,7 +9,7 @@ use bramble_cluster::{
 
 use super::{
     Explanation, called, fact,
-    task::standing,
+    task::status_summary,
     words::{because, span},
 };
 use crate::{health, heard::Heard, timing::REBALANCE_AFTER, view::View};
@@ -60,9 +60,9 @@ pub fn why_board(state: &ClusterState, now: Timestamp, node: &Node) -> Explanati
     facts.push(fact(&name, vote(state, node)));
     let claims = state.tasks_on(node.id).filter(|task| task.desired == DesiredState::Running);
     for task in claims {
-        let standing = standing(&view, task);
-        if !standing.is_fine {
-            facts.push(fact(called(task), standing.text));
+        let status_summary = status_summary(&view, task);
+        if !status_summary.is_fine {
+            facts.push(fact(called(task), status_summary.text));
         }
     }
     Explanation { name, answer, is_fine: is_fine && !has_problems, facts }

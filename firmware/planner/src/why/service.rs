@@ -9,7 +9,7 @@ use bramble_cluster::{
 
 use super::{
     Explanation, Fact, before, called, fact,
-    task::{objections, standing},
+    task::{objections, status_summary},
     words::{because, span},
 };
 use crate::{
@@ -127,12 +127,12 @@ impl Slots {
             let claim = tasks.iter().rev().find(|task| task.desired == DesiredState::Running);
             let Some(task) = claim else { continue };
             let name = called(task);
-            let standing = standing(view, task);
-            if standing.is_fine && task.status.state == TaskState::Running {
+            let status_summary = status_summary(view, task);
+            if status_summary.is_fine && task.status.state == TaskState::Running {
                 let board = view.board_of(task).map_or("", Board::name);
                 slots.running.entry(board.to_owned()).or_default().push(name);
-            } else if !standing.is_fine {
-                let text = format!("{}{}", standing.text, last_failure(view, task));
+            } else if !status_summary.is_fine {
+                let text = format!("{}{}", status_summary.text, last_failure(view, task));
                 slots.troubles.push(fact(name, text));
             }
         }

@@ -25,26 +25,26 @@ pub fn why_task(state: &ClusterState, now: Timestamp, task: &Task) -> Explanatio
     let heard = Heard::default();
     let view = View::new(state, &heard, &BTreeMap::new(), now);
     let name = called(task);
-    let standing = standing(&view, task);
+    let status_summary = status_summary(&view, task);
     let mut facts = Vec::new();
     facts.extend(origin(&view, task).map(|text| fact(&name, text)));
     let is_current = task.desired == DesiredState::Running && !task.status.state.is_terminal();
     if let Some(service) = state.service(task.service).filter(|_| is_current) {
         facts.extend(places(&view, service, task));
     }
-    let answer = format!("{name} {}.", standing.text);
-    Explanation { name, answer, is_fine: standing.is_fine, facts }
+    let answer = format!("{name} {}.", status_summary.text);
+    Explanation { name, answer, is_fine: status_summary.is_fine, facts }
 }
 
 /// A task's status summary.
-pub(super) struct Standing {
+pub(super) struct StatusSummary {
     pub(super) is_fine: bool,
     /// The description, such as `runs on pi-1 for 4 min`.
     pub(super) text: String,
 }
 
 /// Describes a task's status and what it waits for.
-pub(super) fn standing(view: &View<'_>, task: &Task) -> Standing {
+pub(super) fn status_summary(view: &View<'_>, task: &Task) -> StatusSummary {
     let status = &task.status;
     let board = view.board_of(task);
     let on = board.map_or("a removed node", Board::name);
@@ -79,7 +79,7 @@ pub(super) fn standing(view: &View<'_>, task: &Task) -> Standing {
             (false, wait.unwrap_or_else(|| format!("{what} on {on} for {span}{error}")))
         }
     };
-    Standing { is_fine, text }
+    StatusSummary { is_fine, text }
 }
 
 /// Why a task on a lost node was not replaced.
@@ -102,7 +102,7 @@ fn kept(view: &View<'_>, task: &Task, on: &str) -> String {
 }
 
 /// Describes how a task ended, and whether it will be replaced.
-fn ended(view: &View<'_>, task: &Task, on: &str) -> Standing {
+fn ended(view: &View<'_>, task: &Task, on: &str) -> StatusSummary {
     let status = &task.status;
     let is_good = matches!(status.state, TaskState::Complete | TaskState::Shutdown);
     let what = match status.state {
@@ -125,9 +125,9 @@ fn ended(view: &View<'_>, task: &Task, on: &str) -> Standing {
         "; its restart policy allows no restart".to_owned()
     };
     if let Some(CrashLoop { text, .. }) = crash_loop(view.state, view.now, task) {
-        return Standing { is_fine: false, text: format!("exited on {on} and {text}{next}") };
+        return StatusSummary { is_fine: false, text: format!("exited on {on} and {text}{next}") };
     }
-    Standing { is_fine: is_good, text: format!("{what} {on}{error}{next}") }
+    StatusSummary { is_fine: is_good, text: format!("{what} {on}{error}{next}") }
 }
 
 /// Why the task was created, unless its slot was new.

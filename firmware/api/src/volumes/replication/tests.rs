@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bramble_cluster::{
     Command, CopyId, NodeState, REPLICATION_AVAILABLE, REPLICATION_LABEL, Replication,
     ReplicationCommand, ReplicationSecret, ReplicationStep as Step, Version, VolumeCommand,
-    VolumeCopy, VolumeId, VolumeReport, format::Vocabulary,
+    VolumeCopy, VolumeId, VolumeReport, format::SchemaCapabilities,
 };
 use bramble_control::volumes::status::MirrorStatus;
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ struct Subject {
 fn world() -> Arc<World> {
     let world = World::new(3);
     for mut node in [1, 2, 3].map(admission) {
-        node.description.understands = Vocabulary::own().clone();
+        node.description.capabilities = SchemaCapabilities::own().clone();
         node.description
             .engine_labels
             .insert(REPLICATION_LABEL.into(), REPLICATION_AVAILABLE.into());

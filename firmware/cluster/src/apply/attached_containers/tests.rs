@@ -3,7 +3,7 @@ use std::net::IpAddr;
 use crate::{
     Address, Applied, ClusterState, Command, ContainerId, AttachedContainer, OverlayAttachment, NetworkSpec, NodeId,
     NodeState, Outcome, Rejection, Version,
-    sample::{admission, apply_one, founded, network_id, node_id, subnet},
+    sample::{admission, apply_one, bootstrapped, network_id, node_id, subnet},
 };
 
 fn address(last: u8) -> Address {
@@ -12,7 +12,7 @@ fn address(last: u8) -> Address {
 
 /// The sample cluster with a second node and attachable network 1 (10.1.0.0/24).
 fn open() -> ClusterState {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let create = |number: u128, is_attachable| {
         let spec =
             NetworkSpec { name: format!("n{number}"), is_attachable, ..NetworkSpec::default() };

@@ -1,6 +1,6 @@
 use crate::{
     Applied, ClusterState, Command, Digest, Image, ImageReference, Outcome, Rejection, limits,
-    sample::{apply_one, founded, image, node_id},
+    sample::{apply_one, bootstrapped, image, node_id},
 };
 
 fn report(state: &mut ClusterState, node: u128, images: Vec<Image>) -> Outcome {
@@ -14,7 +14,7 @@ fn holders(state: &ClusterState, byte: u8) -> Vec<u128> {
 
 #[test]
 fn a_report_replaces_the_previous_one() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     assert_eq!(report(&mut state, 1, vec![image(1, "a", 1), image(2, "b", 1)]), Ok(Applied::Done));
     assert_eq!(report(&mut state, 2, vec![image(1, "a", 1)]), Ok(Applied::Done));
     assert_eq!(holders(&state, 1), [1, 2]);
@@ -27,7 +27,7 @@ fn a_report_replaces_the_previous_one() {
 
 #[test]
 fn a_name_resolves_to_the_last_tagged_image() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     report(&mut state, 1, vec![image(1, "web", 100)]).unwrap();
     report(&mut state, 2, vec![image(2, "web", 200)]).unwrap();
     let meant = |state: &ClusterState| state.image_by_name("web").unwrap().digest.as_bytes()[0];
@@ -40,7 +40,7 @@ fn a_name_resolves_to_the_last_tagged_image() {
 
 #[test]
 fn names_are_normalized_and_digests_take_precedence() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     report(&mut state, 1, vec![image(1, "web", 100), image(2, "web", 200)]).unwrap();
     for name in ["web", "web:latest", "library/web", "docker.io/library/web:latest"] {
         assert!(state.image_by_name(name).is_some(), "{name}");
@@ -56,7 +56,7 @@ fn names_are_normalized_and_digests_take_precedence() {
 
 #[test]
 fn a_sole_holder_can_remove_a_tag() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     report(&mut state, 1, vec![image(1, "a", 1)]).unwrap();
     report(&mut state, 1, vec![image(1, "b", 2)]).unwrap();
     assert!(state.image_by_name("a").is_none() && state.image_by_name("b").is_some());
@@ -64,7 +64,7 @@ fn a_sole_holder_can_remove_a_tag() {
 
 #[test]
 fn image_and_name_counts_are_limited() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let numbered = |number: usize| {
         let mut bytes = [0; 32];
         bytes[..8].copy_from_slice(&number.to_be_bytes());
@@ -76,6 +76,6 @@ fn image_and_name_counts_are_limited() {
     assert!(matches!(report(&mut state, 2, one_more), Err(Rejection::OverLimit { .. })));
     let mut named = image(1, "a", 0);
     named.names = (0..=limits::IMAGE_NAMES).map(|number| format!("docker.io/x/{number}")).collect();
-    let mut state = founded();
+    let mut state = bootstrapped();
     assert!(matches!(report(&mut state, 1, vec![named]), Err(Rejection::OverLimit { .. })));
 }

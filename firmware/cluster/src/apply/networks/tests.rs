@@ -4,7 +4,7 @@ use crate::{
     Address, Applied, ClusterState, Command, Endpoint, NetworkAttachment, NetworkDriver,
     NetworkSpec, Outcome, Rejection, SubnetSpec, TaskReport, TaskState, TaskStatus, Version,
     sample::{
-        apply_one, at, founded, network_id, new_task, node_id, service_id, spec, subnet, task_id,
+        apply_one, at, bootstrapped, network_id, new_task, node_id, service_id, spec, subnet, task_id,
     },
 };
 
@@ -34,7 +34,7 @@ fn address(last: u8) -> Address {
 
 /// The sample cluster with network 1, `back` (10.1.0.0/24).
 fn networked() -> ClusterState {
-    let mut state = founded();
+    let mut state = bootstrapped();
     create(&mut state, 1, network("back", &[])).unwrap();
     set_subnet(&mut state, 1, "10.1.0.0/24").unwrap();
     state
@@ -113,7 +113,7 @@ fn removing_a_used_network_fails_and_lists_its_users() {
 
 #[test]
 fn a_service_on_an_unknown_network_is_rejected() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     for (target, is_known) in [("bridge", true), ("host", true), ("none", true), ("back", false)] {
         let mut named = spec(&format!("on-{target}"));
         let attachment = NetworkAttachment { target: target.to_owned(), aliases: Vec::new() };
@@ -127,7 +127,7 @@ fn a_service_on_an_unknown_network_is_rejected() {
 
 #[test]
 fn a_new_ingress_network_replaces_an_unused_one() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let ingress = |name| NetworkSpec { is_ingress: true, ..network(name, &[]) };
     create(&mut state, 1, ingress("ingress")).unwrap();
     create(&mut state, 2, ingress("mine")).unwrap();
@@ -142,7 +142,7 @@ fn a_new_ingress_network_replaces_an_unused_one() {
 
 #[test]
 fn node_numbers_are_unique() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let mut number =
         |id, number| apply_one(&mut state, 2_000, Command::NumberNode { id: node_id(id), number });
     assert_eq!(number(1, 1), Ok(Applied::Done));
@@ -154,7 +154,7 @@ fn node_numbers_are_unique() {
 /// As with Docker's `macvlan`, containers use an unused range of the nodes' LAN.
 #[test]
 fn a_lan_range_must_exclude_node_addresses() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let mut description = state.node(node_id(1)).unwrap().description.clone();
     description.networks = vec![subnet("192.168.1.0/24")];
     description.addresses = vec!["192.168.1.10:7420".parse().unwrap()];

@@ -1,7 +1,7 @@
 use crate::{
     Applied, Availability, ClusterState, Command, DRAINED_LABEL, Digest, NodeDescription, NodeSpec,
     NodeState, Outcome, Rejection, Role, TaskState, Version, limits,
-    sample::{admission, apply_one, at, founded, image, new_task, node_id, task_id},
+    sample::{admission, apply_one, at, bootstrapped, image, new_task, node_id, task_id},
 };
 
 fn set_state(state: &mut ClusterState, number: u128, verdict: NodeState) -> Outcome {
@@ -20,7 +20,7 @@ fn remove(state: &mut ClusterState, number: u128, is_forced: bool) -> Outcome {
 
 #[test]
 fn readmitting_a_member_only_updates_its_description() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let mut again = admission(2);
     again.spec.role = Some(Role::Manager);
     "renamed".clone_into(&mut again.description.hostname);
@@ -35,7 +35,7 @@ fn readmitting_a_member_only_updates_its_description() {
 
 #[test]
 fn nodes_with_the_same_id_are_distinguished_by_key() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let mut impostor = admission(2);
     impostor.key = Digest::from_bytes([99; 32]);
     let error = apply_one(&mut state, 2_000, Command::AdmitNode(Box::new(impostor))).unwrap_err();
@@ -44,7 +44,7 @@ fn nodes_with_the_same_id_are_distinguished_by_key() {
 
 #[test]
 fn the_node_count_is_limited() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     for number in 3..=limits::NODES as u128 {
         let admit = Command::AdmitNode(Box::new(admission(number)));
         assert_eq!(apply_one(&mut state, 2_000, admit), Ok(Applied::Done));
@@ -56,7 +56,7 @@ fn the_node_count_is_limited() {
 
 #[test]
 fn a_stale_node_update_is_rejected() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let update = |version| Command::UpdateNode {
         id: node_id(2),
         version: Version(version),
@@ -74,7 +74,7 @@ fn a_stale_node_update_is_rejected() {
 
 #[test]
 fn only_a_node_drained_for_an_update_is_reactivated() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let drain = |labels: &[&str]| Command::UpdateNode {
         id: node_id(2),
         version: Version(0),
@@ -97,7 +97,7 @@ fn only_a_node_drained_for_an_update_is_reactivated() {
 
 #[test]
 fn a_state_change_records_time_and_reason() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     assert_eq!(set_state(&mut state, 2, NodeState::Down), Ok(Applied::Done));
     let status = &state.node(node_id(2)).unwrap().status;
     assert_eq!((status.since, status.message.as_str()), (at(5_000), "because"));
@@ -106,7 +106,7 @@ fn a_state_change_records_time_and_reason() {
 
 #[test]
 fn removing_a_live_node_requires_force() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     set_state(&mut state, 2, NodeState::Ready).unwrap();
     let error = remove(&mut state, 2, false).unwrap_err();
     assert!(error.to_string().starts_with("node pi-2 ("), "{error}");
@@ -116,7 +116,7 @@ fn removing_a_live_node_requires_force() {
 
 #[test]
 fn node_removal_is_permanent_and_covers_tasks_and_images() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     apply_one(&mut state, 2_000, new_task(1, 7, 1, Some(2))).unwrap();
     let images = vec![image(1, "web", 1)];
     apply_one(&mut state, 2_000, Command::ReportImages { node: node_id(2), images }).unwrap();
@@ -137,7 +137,7 @@ fn node_removal_is_permanent_and_covers_tasks_and_images() {
 
 #[test]
 fn a_node_that_left_is_down_and_empty_until_removed() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     apply_one(&mut state, 2_000, new_task(1, 7, 1, Some(2))).unwrap();
     let images = vec![image(1, "web", 1)];
     apply_one(&mut state, 2_000, Command::ReportImages { node: node_id(2), images }).unwrap();
@@ -156,7 +156,7 @@ fn a_node_that_left_is_down_and_empty_until_removed() {
 
 #[test]
 fn only_the_latest_removed_nodes_are_remembered() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     for number in 10..10 + limits::REMOVED_NODES as u128 + 5 {
         apply_one(&mut state, 2_000, Command::AdmitNode(Box::new(admission(number)))).unwrap();
         let command = Command::RemoveNode { id: node_id(number), is_forced: true };
@@ -169,7 +169,7 @@ fn only_the_latest_removed_nodes_are_remembered() {
 
 #[test]
 fn a_manager_is_not_removed_if_that_loses_quorum() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     apply_one(&mut state, 2_000, Command::AdmitNode(Box::new(admission(3)))).unwrap();
     let error = remove(&mut state, 1, true).unwrap_err();
     assert_eq!(
@@ -189,7 +189,7 @@ fn a_manager_is_not_removed_if_that_loses_quorum() {
 /// The two remaining managers could never regain quorum.
 #[test]
 fn a_manager_that_is_down_is_not_removed_while_the_others_are_too_few() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     apply_one(&mut state, 2_000, Command::AdmitNode(Box::new(admission(3)))).unwrap();
     for number in [2, 3] {
         let id = node_id(number);

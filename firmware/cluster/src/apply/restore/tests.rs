@@ -15,7 +15,7 @@ fn blank() -> ClusterState {
     apply_one(
         &mut state,
         4_000,
-        Command::Found { cluster: Box::new(cluster), node: Box::new(node) },
+        Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(node) },
     )
     .unwrap();
     state

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use crate::{
     Applied, ClusterState, Command, SecretOrConfigFile, SecretOrConfigKind, SecretOrConfigSpec, Kind, Labels,
     Outcome, Rejection, ServiceSpec, UpdateState, Version, limits,
-    sample::{apply_one, secret_or_config_id, founded, service_id, spec},
+    sample::{apply_one, secret_or_config_id, bootstrapped, service_id, spec},
     snapshot,
 };
 
@@ -39,7 +39,7 @@ fn user(state: &ClusterState) -> ServiceSpec {
 }
 
 fn with_user() -> ClusterState {
-    let mut state = founded();
+    let mut state = bootstrapped();
     create(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "password", b"old")).unwrap();
     let spec = Box::new(user(&state));
     apply_one(&mut state, 2_500, Command::CreateService { id: service_id(8), spec }).unwrap();
@@ -48,7 +48,7 @@ fn with_user() -> ClusterState {
 
 #[test]
 fn secrets_and_configs_have_separate_namespaces() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     assert!(create(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "site.conf", b"a")).is_ok());
     assert!(create(&mut state, 2, secret_or_config(SecretOrConfigKind::Config, "site.conf", b"b")).is_ok());
     let taken = create(&mut state, 3, secret_or_config(SecretOrConfigKind::Config, "site.conf", b"c"));
@@ -59,7 +59,7 @@ fn secrets_and_configs_have_separate_namespaces() {
 
 #[test]
 fn secret_and_config_sizes_are_limited() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let mut sized = |id, kind, size| {
         create(&mut state, id, secret_or_config(kind, &format!("d{id}"), &vec![1; size])).is_ok()
     };
@@ -141,7 +141,7 @@ fn debug_output_redacts_secret_content() {
 
 #[test]
 fn a_service_with_a_reload_signal_is_not_updated() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     create(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "password", b"old")).unwrap();
     let mut spec = Box::new(user(&state));
     Arc::make_mut(&mut spec.task).reload_signal = Some(1);

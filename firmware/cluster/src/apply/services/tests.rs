@@ -3,7 +3,7 @@ use std::sync::Arc;
 use crate::{
     Applied, ClusterState, Command, Outcome, PortConfig, PortProtocol, PublishMode, Rejection,
     ServiceMode, ServiceSpec, UpdateState, UpdateStatus, Version, limits,
-    sample::{apply_one, at, founded, service_id, spec},
+    sample::{apply_one, at, bootstrapped, service_id, spec},
 };
 
 fn create(state: &mut ClusterState, number: u128, spec: ServiceSpec) -> Outcome {
@@ -67,7 +67,7 @@ fn set_status(state: &mut ClusterState, to: UpdateState) {
 
 #[test]
 fn a_name_belongs_to_one_service() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let error = create(&mut state, 8, spec("web")).unwrap_err();
     assert_eq!(
         error.to_string(),
@@ -80,7 +80,7 @@ fn a_name_belongs_to_one_service() {
 
 #[test]
 fn the_service_count_is_limited() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     for number in 1..limits::SERVICES as u128 {
         create(&mut state, number + 100, spec(&format!("s{number}"))).unwrap();
     }
@@ -90,7 +90,7 @@ fn the_service_count_is_limited() {
 
 #[test]
 fn an_ingress_port_belongs_to_one_service() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     create(&mut state, 8, published("a", 80, PublishMode::Ingress)).unwrap();
     let error = create(&mut state, 9, published("b", 80, PublishMode::Host)).unwrap_err();
     assert_eq!(error.to_string(), "port 80/tcp is already in use by service a");
@@ -102,7 +102,7 @@ fn an_ingress_port_belongs_to_one_service() {
 
 #[test]
 fn a_task_spec_change_starts_a_rollout_but_scaling_does_not() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     assert_eq!(update(&mut state, 1, scaled(5)), Ok(Applied::Done));
     let service = state.service(service_id(7)).unwrap();
     assert_eq!((service.spec_version, service.version), (Version(1), Version(2)));
@@ -116,7 +116,7 @@ fn a_task_spec_change_starts_a_rollout_but_scaling_does_not() {
 
 #[test]
 fn an_identical_update_changes_nothing() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let before = state.service(service_id(7)).unwrap().clone();
     assert_eq!(update(&mut state, 1, spec("web")), Ok(Applied::Unchanged));
     assert_eq!(state.service(service_id(7)).unwrap(), &before);
@@ -124,7 +124,7 @@ fn an_identical_update_changes_nothing() {
 
 #[test]
 fn a_paused_rollout_resumes_on_update_but_not_on_scaling() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     update(&mut state, 0, forced(1)).unwrap();
     set_status(&mut state, UpdateState::Paused);
     let mut more = forced(1);
@@ -137,7 +137,7 @@ fn a_paused_rollout_resumes_on_update_but_not_on_scaling() {
 
 #[test]
 fn a_stale_update_a_new_name_and_a_new_mode_are_refused() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     assert!(matches!(update(&mut state, 9, forced(1)), Err(Rejection::Stale { .. })));
     let error = update(&mut state, 1, spec("other")).unwrap_err();
     assert_eq!(error.to_string(), "invalid name: renaming services is not supported");
@@ -148,7 +148,7 @@ fn a_stale_update_a_new_name_and_a_new_mode_are_refused() {
 
 #[test]
 fn rollback_swaps_the_current_and_previous_specs() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let error = rollback(&mut state).unwrap_err();
     assert_eq!(error.to_string(), "service web has no previous specification to roll back to");
     update(&mut state, 0, forced(1)).unwrap();
@@ -163,7 +163,7 @@ fn rollback_swaps_the_current_and_previous_specs() {
 
 #[test]
 fn rolling_back_a_scale_change_completes_immediately() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     update(&mut state, 0, scaled(9)).unwrap();
     rollback(&mut state).unwrap();
     assert_eq!(status(&state), Some(UpdateState::RollbackCompleted));
@@ -172,7 +172,7 @@ fn rolling_back_a_scale_change_completes_immediately() {
 
 #[test]
 fn long_messages_are_truncated_at_a_character_boundary() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let message = "é".repeat(limits::MESSAGE_BYTES);
     update(&mut state, 0, forced(1)).unwrap();
     let (id, version) = (service_id(7), Version(0));

@@ -1,7 +1,7 @@
 use crate::{
     ClusterState, Command, Outcome, PortConfig, PortProtocol, PublishMode, Rejection, STACK_LABEL,
     StackDeployment, limits,
-    sample::{apply_one, founded, service_id, spec},
+    sample::{apply_one, bootstrapped, service_id, spec},
     snapshot,
 };
 
@@ -47,7 +47,7 @@ fn revisions(state: &ClusterState, name: &str) -> Vec<u64> {
 
 #[test]
 fn a_refused_deployment_changes_nothing() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     deploy(&mut state, "other", &[(11, 81)]).unwrap();
     deploy(&mut state, "blog", &[(12, 82)]).unwrap();
     let before = state.clone();
@@ -58,7 +58,7 @@ fn a_refused_deployment_changes_nothing() {
 
 #[test]
 fn ports_move_between_the_services_of_a_stack() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     deploy(&mut state, "blog", &[(11, 81), (12, 82)]).unwrap();
     let before = state.service(service_id(12)).unwrap().spec.clone();
     deploy(&mut state, "blog", &[(11, 82), (12, 81)]).unwrap();
@@ -69,7 +69,7 @@ fn ports_move_between_the_services_of_a_stack() {
 
 #[test]
 fn the_second_of_two_concurrent_deployments_is_refused() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let late = stack(&state, "blog", &[(12, 82)]);
     deploy(&mut state, "blog", &[(11, 81)]).unwrap();
     assert!(matches!(submit(&mut state, late), Err(Rejection::Stale { .. })));
@@ -77,7 +77,7 @@ fn the_second_of_two_concurrent_deployments_is_refused() {
 
 #[test]
 fn ten_revisions_survive_a_snapshot_and_go_with_the_last_service() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     for port in (1..=12).chain([12]) {
         deploy(&mut state, "blog", &[(11, port)]).unwrap();
     }
@@ -89,7 +89,7 @@ fn ten_revisions_survive_a_snapshot_and_go_with_the_last_service() {
 
 #[test]
 fn a_large_stack_loses_its_own_history_first() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     for port in 1..=5 {
         deploy(&mut state, "small", &[(11, port.into())]).unwrap();
         let content = vec![port; limits::STACK_REVISION_BYTES].into();

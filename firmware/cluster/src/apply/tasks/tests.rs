@@ -3,7 +3,7 @@ use std::sync::Arc;
 use crate::{
     Applied, ClusterState, Command, DesiredState, NewTask, NodeState, Outcome, Rejection, Restarts,
     ServiceMode, Slot, TaskCause, TaskReport, TaskState, TaskStatus, Version, limits,
-    sample::{MIB, apply, apply_one, at, founded, new_task, node_id, service_id, spec, task_id},
+    sample::{MIB, apply, apply_one, at, bootstrapped, new_task, node_id, service_id, spec, task_id},
 };
 
 fn report(state: &mut ClusterState, millis: u64, node: u128, to: TaskState, since: u64) -> Outcome {
@@ -13,7 +13,7 @@ fn report(state: &mut ClusterState, millis: u64, node: u128, to: TaskState, sinc
 }
 
 fn with_task() -> ClusterState {
-    let mut state = founded();
+    let mut state = bootstrapped();
     apply_one(&mut state, 2_000, new_task(1, 7, 1, Some(2))).unwrap();
     state
 }
@@ -40,7 +40,7 @@ fn a_new_task_takes_the_current_service_spec() {
 
 #[test]
 fn a_task_planned_against_an_older_service_is_refused() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let Command::CreateTask(mut new) = new_task(1, 7, 1, None) else { panic!() };
     new.service_version = Version(9);
     let outcome = apply_one(&mut state, 2_000, Command::CreateTask(new));
@@ -49,7 +49,7 @@ fn a_task_planned_against_an_older_service_is_refused() {
 
 #[test]
 fn a_stale_plan_does_not_fill_a_refilled_slot() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let planned_at = state.version();
     let Command::CreateTask(mut new) = new_task(6, 7, 1, None) else { unreachable!() };
     new.planned_at = planned_at;
@@ -63,7 +63,7 @@ fn a_stale_plan_does_not_fill_a_refilled_slot() {
 
 #[test]
 fn a_slot_must_be_valid_for_its_service() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     for slot in [0, limits::REPLICAS + 1] {
         assert!(apply_one(&mut state, 2_000, new_task(1, 7, slot, None)).is_err());
     }
@@ -92,7 +92,7 @@ fn a_slot_must_be_valid_for_its_service() {
 
 #[test]
 fn the_task_count_is_limited() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let slot = |number: u128| u32::try_from(number % 1_000).unwrap() + 1;
     let commands: Vec<_> =
         (0..=limits::TASKS as u128).map(|number| new_task(number, 7, slot(number), None)).collect();
@@ -106,7 +106,7 @@ fn the_task_count_is_limited() {
 
 #[test]
 fn reservations_respect_capacity_and_are_released() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     let mut big = spec("big");
     Arc::make_mut(&mut big.task).resources.reserved_memory_bytes = 600 * MIB;
     let (id, spec) = (service_id(8), Box::new(big));
@@ -191,7 +191,7 @@ fn only_terminal_or_unassigned_tasks_are_removed() {
 
 #[test]
 fn only_a_waiting_task_is_assigned_or_explained() {
-    let mut state = founded();
+    let mut state = bootstrapped();
     apply_one(&mut state, 2_000, new_task(1, 7, 1, None)).unwrap();
     let explain = |version| Command::ExplainTask {
         id: task_id(1),

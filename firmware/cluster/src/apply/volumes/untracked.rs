@@ -80,11 +80,11 @@ mod tests {
     use super::*;
     use crate::{
         Command, Labels, Mount, MountKind, TaskReport, TaskState, TaskStatus,
-        sample::{apply_one, at, founded, new_task, node_id, service_id, spec, task_id},
+        sample::{apply_one, at, bootstrapped, new_task, node_id, service_id, spec, task_id},
     };
 
     fn database() -> ClusterState {
-        let mut state = founded();
+        let mut state = bootstrapped();
         let mut spec = spec("db");
         let (name, labels) = ("data".to_owned(), Labels::new());
         let kind = MountKind::Volume { name, labels, is_not_filled: false, options: Labels::new() };

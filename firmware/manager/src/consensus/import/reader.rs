@@ -21,7 +21,7 @@ use crate::consensus::{
         segment,
     },
     snapshot::{Head, SnapshotError},
-    types::{Ballot, Position, VoterSets},
+    types::{RaftVote, Position, VoterSets},
 };
 
 const FRAME_VERSION: u8 = 1;
@@ -48,7 +48,7 @@ pub(super) enum OldContent {
 #[derive(Deserialize)]
 enum Change {
     Opened(Summary),
-    Voted(Ballot),
+    Voted(RaftVote),
     Appended(Position, ContentHeader),
     Truncated(Option<Position>),
     Purged(Position),

@@ -7,7 +7,7 @@ use bramble_peering::Identity;
 use tempfile::TempDir;
 
 use super::*;
-use crate::consensus::{log::segment, types::Ballot};
+use crate::consensus::{log::segment, types::RaftVote};
 
 const FIXTURE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/format-1-cluster.tar.zst");
@@ -196,7 +196,7 @@ async fn a_full_disk_leaves_the_old_data_for_the_next_start() {
 async fn a_torn_last_frame_is_dropped() {
     let manager = Manager::unpack(1);
     let expected = manager.converted();
-    let vote = Ballot { term: 999, candidate: manager.node, is_won: false };
+    let vote = RaftVote { term: 999, candidate: manager.node, is_won: false };
     manager.append(1, &[Change::Voted(vote)]);
     let bytes = fs::read(manager.segment(1)).unwrap();
     fs::write(manager.segment(1), &bytes[..bytes.len() - 3]).unwrap();

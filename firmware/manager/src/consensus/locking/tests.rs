@@ -24,11 +24,11 @@ async fn start(folder: &std::path::Path) -> Consensus {
     Consensus::start(config).await.expect("startup succeeds")
 }
 
-fn founding() -> Command {
+fn bootstrap_command() -> Command {
     let id = NodeId::from_random(1);
     let cluster = Cluster {
         id: ClusterId::from_random(1),
-        founder: id,
+        bootstrap_node: id,
         version: Version(0),
         created_at: Timestamp::default(),
         updated_at: Timestamp::default(),
@@ -40,10 +40,10 @@ fn founding() -> Command {
     };
     let (spec, description) = (NodeSpec::default(), NodeDescription::default());
     let node = NodeAdmission { id, spec, description, key: Default::default() };
-    Command::Found { cluster: Box::new(cluster), node: Box::new(node) }
+    Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(node) }
 }
 
-async fn is_founded(consensus: &Consensus) -> bool {
+async fn is_bootstrapped(consensus: &Consensus) -> bool {
     let mut state = consensus.state();
     let known = state.wait_for(|state| state.cluster().is_some());
     tokio::time::timeout(std::time::Duration::from_secs(10), known).await.is_ok()
@@ -53,7 +53,7 @@ async fn is_founded(consensus: &Consensus) -> bool {
 async fn a_locked_log_waits_for_its_key_and_loses_nothing() {
     let folder = tempfile::tempdir().expect("a directory");
     let consensus = start(folder.path()).await;
-    consensus.found(vec![founding()]).await.expect("founded");
+    consensus.bootstrap(vec![bootstrap_command()]).await.expect("founded");
     let (first, second) = (UnlockKey([1; 32]), UnlockKey([2; 32]));
     for key in [&first, &second] {
         consensus.set_lock(Some(key)).await.expect("it is locked");
@@ -68,14 +68,14 @@ async fn a_locked_log_waits_for_its_key_and_loses_nothing() {
     assert!(matches!(consensus.unlock(&first).await, Err(UnlockError::WrongKey)));
     assert!(consensus.is_locked());
     consensus.unlock(&second).await.expect("the key is correct");
-    assert!(is_founded(&consensus).await);
+    assert!(is_bootstrapped(&consensus).await);
     assert!(matches!(consensus.unlock(&second).await, Err(UnlockError::Open)));
     consensus.set_lock(None).await.expect("it is open");
     consensus.shutdown().await;
     drop(consensus);
 
     let consensus = start(folder.path()).await;
-    assert!(!consensus.is_locked() && is_founded(&consensus).await);
+    assert!(!consensus.is_locked() && is_bootstrapped(&consensus).await);
     consensus.shutdown().await;
 }
 
@@ -83,7 +83,7 @@ async fn a_locked_log_waits_for_its_key_and_loses_nothing() {
 async fn a_power_cut_during_reencryption_changes_nothing() {
     let folder = tempfile::tempdir().expect("a directory");
     let consensus = start(folder.path()).await;
-    consensus.found(vec![founding()]).await.expect("founded");
+    consensus.bootstrap(vec![bootstrap_command()]).await.expect("founded");
     consensus.shutdown().await;
     drop(consensus);
     // A partial copy with its autolock file.
@@ -91,7 +91,7 @@ async fn a_power_cut_during_reencryption_changes_nothing() {
     std::fs::create_dir_all(staging.join("log")).expect("a directory");
     std::fs::write(staging.join("lock"), b"half").expect("a file");
     let consensus = start(folder.path()).await;
-    assert!(!consensus.is_locked() && is_founded(&consensus).await);
+    assert!(!consensus.is_locked() && is_bootstrapped(&consensus).await);
     assert!(!staging.exists(), "the partial copy is removed");
     consensus.shutdown().await;
 }
@@ -101,7 +101,7 @@ async fn a_lock_without_a_checksum_opens_and_gets_one() {
     let folder = tempfile::tempdir().expect("a directory");
     let (key, wrong) = (UnlockKey([1; 32]), UnlockKey([2; 32]));
     let consensus = start(folder.path()).await;
-    consensus.found(vec![founding()]).await.expect("founded");
+    consensus.bootstrap(vec![bootstrap_command()]).await.expect("founded");
     consensus.set_lock(Some(&key)).await.expect("it is locked");
     consensus.shutdown().await;
     drop(consensus);
@@ -114,7 +114,7 @@ async fn a_lock_without_a_checksum_opens_and_gets_one() {
     let consensus = start(folder.path()).await;
     assert!(matches!(consensus.unlock(&wrong).await, Err(UnlockError::WrongKey)));
     consensus.unlock(&key).await.expect("the key is correct");
-    assert!(is_founded(&consensus).await);
+    assert!(is_bootstrapped(&consensus).await);
     consensus.shutdown().await;
     drop(consensus);
 

@@ -305,7 +305,7 @@ pub(crate) fn replay(before: Option<Contents>, scan: &Scan) -> Option<Contents> 
         for (bytes, change) in changes {
             match change {
                 Change::Opened(_) => return None,
-                Change::Voted(ballot) => contents.summary.vote = Some(ballot),
+                Change::Voted(vote) => contents.summary.vote = Some(vote),
                 Change::Appended(item) => {
                     written.push((bytes.start, contents.append(item, bytes.len()).ok()?));
                 }

@@ -15,7 +15,7 @@ use bramble_cluster::NodeId;
 use bramble_peering::{DiskKey, SEAL_BYTES};
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::types::{Ballot, Item, Position};
+use crate::consensus::types::{RaftVote, Item, Position};
 
 /// Bytes before a frame's body.
 pub(crate) const HEAD_BYTES: usize = 8;
@@ -30,7 +30,7 @@ pub(crate) enum Change {
     /// The first change of every segment: the log's state at that point.
     Opened(Summary),
     /// This node cast a vote.
-    Voted(Ballot),
+    Voted(RaftVote),
     /// An entry was appended.
     Appended(Item),
     /// The entries after a position were dropped (all of them, if `None`).
@@ -49,7 +49,7 @@ pub(crate) struct Summary {
     /// How many times the log was emptied because its node ceased to be a voter.
     pub(crate) era: u64,
     /// The last vote cast.
-    pub(crate) vote: Option<Ballot>,
+    pub(crate) vote: Option<RaftVote>,
     /// The last entry that was dropped because a snapshot has it.
     pub(crate) purged: Option<Position>,
     /// The last entry, dropped ones included.

@@ -53,7 +53,7 @@ fn range(range: Range<u64>) -> Vec<u64> {
 #[test]
 fn only_the_outcome_of_an_election_already_voted_in_waits_for_the_next_flush() {
     let folder = TempDir::new().expect("a directory");
-    let ballot = |term, is_won| Ballot { term, candidate: NODE, is_won };
+    let vote = |term, is_won| RaftVote { term, candidate: NODE, is_won };
     let stored_after = |vote, items: Vec<Item>| {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
         run(log.save_vote(vote)).expect("voted");
@@ -64,22 +64,22 @@ fn only_the_outcome_of_an_election_already_voted_in_waits_for_the_next_flush() {
         drop(log);
         Log::open(folder.path(), NODE, &key()).expect("opened again").vote()
     };
-    assert_eq!(stored_after(ballot(1, false), vec![]), Some(ballot(1, false)));
-    assert_eq!(stored_after(ballot(2, true), vec![]), Some(ballot(2, true)), "a new term");
-    assert_eq!(stored_after(ballot(3, false), vec![]), Some(ballot(3, false)));
-    assert_eq!(stored_after(ballot(3, true), vec![]), Some(ballot(3, false)));
-    assert_eq!(stored_after(ballot(3, true), vec![item(3, 0)]), Some(ballot(3, true)));
+    assert_eq!(stored_after(vote(1, false), vec![]), Some(vote(1, false)));
+    assert_eq!(stored_after(vote(2, true), vec![]), Some(vote(2, true)), "a new term");
+    assert_eq!(stored_after(vote(3, false), vec![]), Some(vote(3, false)));
+    assert_eq!(stored_after(vote(3, true), vec![]), Some(vote(3, false)));
+    assert_eq!(stored_after(vote(3, true), vec![item(3, 0)]), Some(vote(3, true)));
 }
 
 #[test]
 fn writes_survive_a_reopen() {
     let folder = TempDir::new().expect("a directory");
-    let ballot = Ballot { term: 3, candidate: NODE, is_won: true };
+    let vote = RaftVote { term: 3, candidate: NODE, is_won: true };
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
         assert!(log.is_empty());
         append(&log, (0..20).map(|index| item(1, index)).collect()).await;
-        log.save_vote(ballot).await.expect("voted");
+        log.save_vote(vote).await.expect("voted");
         log.truncate_after(Some(Position { term: 1, index: 14 })).await.expect("truncated");
         log.note_committed(Some(Position { term: 1, index: 10 }));
         append(&log, vec![item(3, 15), item(3, 16)]).await;
@@ -88,7 +88,7 @@ fn writes_survive_a_reopen() {
     });
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened again");
-        assert_eq!(log.vote(), Some(ballot));
+        assert_eq!(log.vote(), Some(vote));
         assert_eq!(log.committed(), Some(Position { term: 1, index: 10 }));
         let ends = (Some(Position { term: 1, index: 4 }), Some(Position { term: 3, index: 17 }));
         assert_eq!(log.ends(), ends);
@@ -305,11 +305,11 @@ fn uncached_entries_are_read_from_disk() {
 #[test]
 fn emptying_the_log_keeps_the_vote_even_after_a_crash() {
     let folder = TempDir::new().expect("a directory");
-    let ballot = Ballot { term: 9, candidate: NodeId::from_random(2), is_won: false };
+    let vote = RaftVote { term: 9, candidate: NodeId::from_random(2), is_won: false };
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
         append(&log, vec![item(1, 0), item(1, 1)]).await;
-        log.save_vote(ballot).await.expect("voted");
+        log.save_vote(vote).await.expect("voted");
     });
     let before = copy(folder.path());
     Log::forget_items(folder.path(), NODE, &key()).expect("forgotten");
@@ -321,7 +321,7 @@ fn emptying_the_log_keeps_the_vote_even_after_a_crash() {
         }
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
         assert!(log.is_empty());
-        assert_eq!(log.vote(), Some(ballot));
+        assert_eq!(log.vote(), Some(vote));
     }
     assert_eq!(segment::list(folder.path()).expect("listed"), vec![2]);
 }
@@ -406,7 +406,7 @@ fn queued_appends_share_flushes_and_complete_in_order() {
 fn the_bytes_of_a_frame_are_frozen() {
     let changes = [
         Change::Opened(Summary { owner: NODE, ..Summary::default() }),
-        Change::Voted(Ballot { term: 1, candidate: NODE, is_won: true }),
+        Change::Voted(RaftVote { term: 1, candidate: NODE, is_won: true }),
         Change::Appended(Item {
             position: Position { term: 1, index: 2 },
             content: Content::Blank,

@@ -7,7 +7,7 @@ use super::*;
 use crate::consensus::types::{Content, Proposal, VoterSets};
 
 const NODE: NodeId = NodeId::from_random(7);
-const BALLOT: Ballot = Ballot { term: 3, candidate: NODE, is_won: true };
+const VOTE: RaftVote = RaftVote { term: 3, candidate: NODE, is_won: true };
 const POSITION: Position = Position { term: 3, index: 4 };
 
 fn hex(message: &impl Serialize) -> String {
@@ -28,7 +28,7 @@ fn append() -> Append {
     let contents =
         [Content::Blank, Content::Entry(Proposal(Arc::new(entry))), Content::Voters(voters)];
     Append {
-        ballot: BALLOT,
+        vote: VOTE,
         previous: Some(POSITION),
         items: contents.map(|content| Item { position: POSITION, content }).into(),
         committed: None,
@@ -39,9 +39,9 @@ fn append() -> Append {
 
 #[test]
 fn the_request_encoding_is_frozen() {
-    let candidacy = || Candidacy { ballot: BALLOT, last: Some(POSITION), is_handover: false };
-    let handover = Handover { ballot: BALLOT, successor: NODE, last: None };
-    let offer = Offer { ballot: BALLOT, bytes: 300, is_voter: false };
+    let candidacy = || Candidacy { vote: VOTE, last: Some(POSITION), is_handover: false };
+    let handover = Handover { vote: VOTE, successor: NODE, last: None };
+    let offer = Offer { vote: VOTE, bytes: 300, is_voter: false };
     let asked = [
         Ask::Ping,
         Ask::Request(1, Request::Append(append())),
@@ -50,7 +50,7 @@ fn the_request_encoding_is_frozen() {
         Ask::Request(4, Request::Lead(handover)),
         Ask::Request(5, Request::Snapshot(offer)),
         Ask::Request(6, Request::Propose(format::encode(&[command()].as_slice()))),
-        Ask::Request(7, Request::Dismiss(Dismissal { since: POSITION })),
+        Ask::Request(7, Request::NotifyRemoval(RemovalNotice { since: POSITION })),
         Ask::Chunk(vec![1, 2, 3]),
     ];
     let frozen = [
@@ -69,28 +69,28 @@ fn the_request_encoding_is_frozen() {
 
 #[test]
 fn the_response_encoding_is_frozen() {
-    let voted = Voted { ballot: BALLOT, is_granted: true, last: Some(POSITION) };
+    let voted = Voted { vote: VOTE, is_granted: true, last: Some(POSITION) };
     let missing = HandoverRefusal::ItemsMissing(Some(POSITION), None);
     let no_quorum = Refusal::NoQuorum { reachable: 1, managers: 3, may_apply: true };
-    let outcomes = vec![Ok(Applied::Done), Err(Rejection::AlreadyFounded)];
+    let outcomes = vec![Ok(Applied::Done), Err(Rejection::AlreadyBootstrapped)];
     let answered = [
         Answer::Pong,
         Answer::Reply(1, Reply::Appended(Appended::All)),
         Answer::Reply(2, Reply::Appended(Appended::UpTo(Some(POSITION)))),
         Answer::Reply(3, Reply::Appended(Appended::Conflict)),
-        Answer::Reply(4, Reply::Appended(Appended::LaterVote(BALLOT))),
+        Answer::Reply(4, Reply::Appended(Appended::LaterVote(VOTE))),
         Answer::Reply(5, Reply::Voted(voted)),
         Answer::Reply(6, Reply::Leading(Ok(()))),
-        Answer::Reply(7, Reply::Leading(Err(HandoverRefusal::VoteChanged(BALLOT, BALLOT)))),
+        Answer::Reply(7, Reply::Leading(Err(HandoverRefusal::VoteChanged(VOTE, VOTE)))),
         Answer::Reply(8, Reply::Leading(Err(missing))),
-        Answer::Reply(9, Reply::Installed(BALLOT)),
+        Answer::Reply(9, Reply::Installed(VOTE)),
         Answer::Reply(10, Reply::Proposed(Ok(outcomes))),
         Answer::Reply(11, Reply::Proposed(Err(Refusal::NotLeader(Some(NODE))))),
         Answer::Reply(12, Reply::Proposed(Err(no_quorum))),
         Answer::Reply(13, Reply::Proposed(Err(Refusal::Uncertain))),
         Answer::Reply(14, Reply::Proposed(Err(Refusal::Stopped("x".to_owned())))),
         Answer::Reply(15, Reply::Proposed(Err(Refusal::DiskFull(NODE)))),
-        Answer::Reply(16, Reply::NotAVoter(Dismissal { since: POSITION })),
+        Answer::Reply(16, Reply::NotAVoter(RemovalNotice { since: POSITION })),
         Answer::Reply(17, Reply::Dormant),
         Answer::Reply(18, Reply::LogLost),
         Answer::Reply(19, Reply::Refused("x".to_owned())),

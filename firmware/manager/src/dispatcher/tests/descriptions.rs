@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bramble_cluster::{
     ClusterState, Command, Image, NodeDescription, NodeState, Timestamp,
-    format::{Vocabulary, decode, encode},
+    format::{SchemaCapabilities, decode, encode},
     ingress::IngressCommand,
 };
 use bramble_peering::session::{LeaderMessage, NodeMessage};
@@ -13,8 +13,8 @@ use super::board;
 use crate::consensus_handle::in_memory::{IMAGE, description, id};
 
 /// The schema capabilities of firmware that predates a node's key, device and CA fields.
-fn older() -> Vocabulary {
-    let mut types: BTreeMap<u32, u16> = decode(&encode(Vocabulary::own())).expect("a map");
+fn older() -> SchemaCapabilities {
+    let mut types: BTreeMap<u32, u16> = decode(&encode(SchemaCapabilities::own())).expect("a map");
     // Types are identified by a hash of their name.
     let number = "NodeDescription\0"
         .bytes()
@@ -27,11 +27,11 @@ fn older() -> Vocabulary {
 #[tokio::test]
 async fn unsupported_fields_are_deferred_until_older_nodes_are_updated() {
     let board = board(2);
-    let unaware = NodeDescription { understands: older(), ..description(2) };
+    let unaware = NodeDescription { capabilities: older(), ..description(2) };
     let mut old = board.call(2, 2, unaware).await;
     let is_there = |state: &Arc<ClusterState>| {
         let node = state.node(id(2)).expect("a node");
-        node.status.state == NodeState::Ready && !node.description.understands.is_empty()
+        node.status.state == NodeState::Ready && !node.description.capabilities.is_empty()
     };
     board.cluster.until("an older node has joined", is_there).await;
     let whole =

@@ -156,7 +156,7 @@ fn client_credentials_survive_ca_rotation() -> anyhow::Result<()> {
     let laptop = scene.give(1, true, NOW + HOUR)?;
     let mut cluster = Cluster {
         id: scene.cluster,
-        founder: NodeId::default(),
+        bootstrap_node: NodeId::default(),
         version: Version(1),
         created_at: NOW,
         updated_at: NOW,

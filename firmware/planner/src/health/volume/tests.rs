@@ -4,7 +4,7 @@ use bramble_cluster::{
     Command, Constraint, ConstraintOperator, CopyId, Labels, Mount, MountKind,
     REPLICATION_AVAILABLE, REPLICATION_LABEL, ReplicationCommand, ReplicationSecret,
     ReplicationStep as Step, ServiceId, Version, VolumeCommand, VolumeCopy, VolumeId, VolumeReport,
-    format::Vocabulary,
+    format::SchemaCapabilities,
 };
 
 use super::*;
@@ -39,7 +39,7 @@ fn expect(world: &World, condition: Condition, kind: Option<Kind>, text: &str) {
 fn syncing() -> (World, ServiceId) {
     let (mut world, mut db) = (World::new(3), spec("db", 1));
     for mut node in [1, 2, 3].map(admission) {
-        node.description.understands = Vocabulary::own().clone();
+        node.description.capabilities = SchemaCapabilities::own().clone();
         node.description
             .engine_labels
             .insert(REPLICATION_LABEL.into(), REPLICATION_AVAILABLE.into());

@@ -104,7 +104,7 @@ fn finish_pulls(world: &mut World) {
 fn deployed() -> World {
     let mut world = World::new(3);
     for mut node in (1..=3).map(admission) {
-        node.description.understands = Vocabulary::own().clone();
+        node.description.capabilities = SchemaCapabilities::own().clone();
         world.apply(vec![Command::AdmitNode(Box::new(node))]);
     }
     world.apply(vec![Command::DeployStack(pruning(&world, good()))]);

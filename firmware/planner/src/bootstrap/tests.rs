@@ -10,21 +10,21 @@ const fn node(number: u128) -> NodeId {
     NodeId::from_random(number)
 }
 
-const fn facts(number: u128, founded_at: u64, is_used: bool) -> ClusterFacts {
+const fn facts(number: u128, bootstrapped_at: u64, is_used: bool) -> ClusterFacts {
     ClusterFacts {
         id: ClusterId::from_random(number),
-        founded_at: Timestamp::from_millis(founded_at),
+        bootstrapped_at: Timestamp::from_millis(bootstrapped_at),
         is_used,
     }
 }
 
-const fn seeker(first_heard: u64) -> Neighbour {
+const fn discovering_node(first_heard: u64) -> Neighbour {
     let first_heard = Duration::from_millis(first_heard);
     Neighbour { cluster: None, is_manager: false, first_heard, refusals: 0 }
 }
 
 fn member(cluster: ClusterFacts) -> Neighbour {
-    Neighbour { cluster: Some(cluster), is_manager: true, ..seeker(0) }
+    Neighbour { cluster: Some(cluster), is_manager: true, ..discovering_node(0) }
 }
 
 fn leading(cluster: ClusterFacts) -> ClusterStatus {
@@ -38,46 +38,46 @@ fn millis(milliseconds: u64) -> Duration {
 #[test]
 fn a_lone_node_bootstraps_at_the_deadline() {
     let me = node(7_000);
-    let until = FOUND_AFTER;
-    let ask = |elapsed| decide(me, &ClusterStatus::Seeking, elapsed, &BTreeMap::new());
-    assert_eq!(ask(Duration::ZERO), FoundingStep::Wait { until });
-    assert_eq!(ask(until - millis(1)), FoundingStep::Wait { until });
-    assert_eq!(ask(until), FoundingStep::Found);
+    let until = BOOTSTRAP_AFTER;
+    let ask = |elapsed| decide(me, &ClusterStatus::Discovering, elapsed, &BTreeMap::new());
+    assert_eq!(ask(Duration::ZERO), BootstrapStep::Wait { until });
+    assert_eq!(ask(until - millis(1)), BootstrapStep::Wait { until });
+    assert_eq!(ask(until), BootstrapStep::Bootstrap);
 }
 
 #[test]
 fn the_lowest_id_bootstraps_early_once_discovery_is_quiet() {
-    let neighbours = BTreeMap::from([(node(9_000), seeker(200)), (node(8_000), seeker(400))]);
-    let ask = |elapsed| decide(node(7_000), &ClusterStatus::Seeking, elapsed, &neighbours);
-    assert_eq!(ask(millis(1_999)), FoundingStep::Wait { until: SEEK_FOR });
-    assert_eq!(ask(millis(2_000)), FoundingStep::Found);
+    let neighbours = BTreeMap::from([(node(9_000), discovering_node(200)), (node(8_000), discovering_node(400))]);
+    let ask = |elapsed| decide(node(7_000), &ClusterStatus::Discovering, elapsed, &neighbours);
+    assert_eq!(ask(millis(1_999)), BootstrapStep::Wait { until: DISCOVERY_PERIOD });
+    assert_eq!(ask(millis(2_000)), BootstrapStep::Bootstrap);
 }
 
 #[test]
 fn a_late_peer_delays_bootstrap_up_to_the_deadline() {
     let ask = |heard| {
-        let neighbours = BTreeMap::from([(node(9_000), seeker(heard))]);
-        decide(node(7_000), &ClusterStatus::Seeking, millis(2_100), &neighbours)
+        let neighbours = BTreeMap::from([(node(9_000), discovering_node(heard))]);
+        decide(node(7_000), &ClusterStatus::Discovering, millis(2_100), &neighbours)
     };
-    assert_eq!(ask(1_500), FoundingStep::Wait { until: millis(2_500) });
-    assert_eq!(ask(2_050), FoundingStep::Wait { until: FOUND_AFTER });
+    assert_eq!(ask(1_500), BootstrapStep::Wait { until: millis(2_500) });
+    assert_eq!(ask(2_050), BootstrapStep::Wait { until: BOOTSTRAP_AFTER });
 }
 
 #[test]
 fn a_node_waits_for_lower_ids_but_not_for_ever() {
-    let neighbours = BTreeMap::from([(node(1), seeker(0)), (node(2), seeker(0))]);
-    let ask = |elapsed| decide(node(7_000), &ClusterStatus::Seeking, elapsed, &neighbours);
-    let until = FOUND_AFTER + TIMEOUT * 2;
-    assert_eq!(ask(millis(4_000)), FoundingStep::Wait { until });
-    assert_eq!(ask(until), FoundingStep::Found);
+    let neighbours = BTreeMap::from([(node(1), discovering_node(0)), (node(2), discovering_node(0))]);
+    let ask = |elapsed| decide(node(7_000), &ClusterStatus::Discovering, elapsed, &neighbours);
+    let until = BOOTSTRAP_AFTER + TIMEOUT * 2;
+    assert_eq!(ask(millis(4_000)), BootstrapStep::Wait { until });
+    assert_eq!(ask(until), BootstrapStep::Bootstrap);
 }
 
 #[test]
 fn a_member_is_joined_at_once() {
     let cluster = facts(5, 0, false);
-    let neighbours = BTreeMap::from([(node(1), seeker(0)), (node(2), member(cluster))]);
-    let step = decide(node(7), &ClusterStatus::Seeking, millis(1), &neighbours);
-    assert_eq!(step, FoundingStep::Join { via: node(2), cluster: cluster.id });
+    let neighbours = BTreeMap::from([(node(1), discovering_node(0)), (node(2), member(cluster))]);
+    let step = decide(node(7), &ClusterStatus::Discovering, millis(1), &neighbours);
+    assert_eq!(step, BootstrapStep::Join { via: node(2), cluster: cluster.id });
 }
 
 #[test]
@@ -86,8 +86,8 @@ fn a_member_that_refused_is_tried_last() {
     let refusing = Neighbour { refusals: 1, ..member(cluster) };
     let worker = Neighbour { is_manager: false, ..member(cluster) };
     let neighbours = BTreeMap::from([(node(1), refusing), (node(2), worker)]);
-    let step = decide(node(7), &ClusterStatus::Seeking, millis(1), &neighbours);
-    assert_eq!(step, FoundingStep::Join { via: node(2), cluster: cluster.id });
+    let step = decide(node(7), &ClusterStatus::Discovering, millis(1), &neighbours);
+    assert_eq!(step, BootstrapStep::Join { via: node(2), cluster: cluster.id });
 }
 
 #[test]
@@ -96,12 +96,12 @@ fn an_unused_cluster_dissolves_into_a_used_or_older_one_or_a_lower_id() {
     for other in [facts(9, 200, true), facts(9, 99, false), facts(4, 100, false)] {
         let neighbours = BTreeMap::from([(node(2), member(other))]);
         let step = decide(node(7), &leading(mine), millis(1), &neighbours);
-        assert_eq!(step, FoundingStep::Dissolve { via: node(2), into: other.id });
+        assert_eq!(step, BootstrapStep::Dissolve { via: node(2), into: other.id });
     }
     for other in [facts(9, 101, false), facts(6, 100, false), facts(5, 100, false)] {
         let neighbours = BTreeMap::from([(node(2), member(other))]);
         let step = decide(node(7), &leading(mine), millis(1), &neighbours);
-        assert_eq!(step, FoundingStep::Stay { rivals: vec![] });
+        assert_eq!(step, BootstrapStep::Stay { rivals: vec![] });
     }
 }
 
@@ -113,7 +113,7 @@ fn a_refusal_never_hides_the_surviving_cluster() {
         BTreeMap::from([(node(8_000), survivor), (node(9_000), member(facts(6, 600, false)))]);
     let step = decide(node(7_000), &leading(mine), millis(9_000), &neighbours);
     let into = ClusterId::from_random(4);
-    assert_eq!(step, FoundingStep::Dissolve { via: node(8_000), into });
+    assert_eq!(step, BootstrapStep::Dissolve { via: node(8_000), into });
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn two_used_clusters_are_reported_and_never_merged() {
         (node(3), member(facts(4, 0, false))),
     ]);
     let step = decide(node(7), &leading(facts(5, 100, true)), millis(1), &neighbours);
-    assert_eq!(step, FoundingStep::Stay { rivals: vec![ClusterId::from_random(3)] });
+    assert_eq!(step, BootstrapStep::Stay { rivals: vec![ClusterId::from_random(3)] });
 }
 
 #[test]
@@ -135,11 +135,11 @@ fn a_member_leaves_the_decision_to_its_leader_while_it_has_one() {
         let status = ClusterStatus::Member { cluster, is_leader: false, leaderless_for };
         decide(node(7), &status, millis(1), &neighbours)
     };
-    let stay = FoundingStep::Stay { rivals: vec![] };
+    let stay = BootstrapStep::Stay { rivals: vec![] };
     assert_eq!(ask(None), stay);
     assert_eq!(ask(Some(LEADERLESS_AFTER - millis(1))), stay);
     let into = ClusterId::from_random(3);
-    assert_eq!(ask(Some(LEADERLESS_AFTER)), FoundingStep::Dissolve { via: node(1), into });
+    assert_eq!(ask(Some(LEADERLESS_AFTER)), BootstrapStep::Dissolve { via: node(1), into });
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn three_nodes_on_a_good_network_form_a_cluster_within_four_seconds() {
         let mut ether = Ether::new(seed, 3, Weather::GOOD);
         ether.run_until(millis(4_000));
         assert!(ether.is_one_cluster(), "seed {seed}: {ether:#?}");
-        assert_eq!(ether.founded(), 1, "seed {seed}: more than one founder on a good network");
+        assert_eq!(ether.bootstrapped(), 1, "seed {seed}: more than one founder on a good network");
     }
 }
 
@@ -190,13 +190,13 @@ proptest! {
         others in proptest::collection::vec((0..9u128, 0..9u64, any::<bool>()), 0..9),
         is_leader in any::<bool>(),
     ) {
-        let neighbours = others.iter().enumerate().map(|(index, (id, founded_at, is_used))| {
-            (node(index as u128), member(facts(*id, *founded_at, *is_used)))
+        let neighbours = others.iter().enumerate().map(|(index, (id, bootstrapped_at, is_used))| {
+            (node(index as u128), member(facts(*id, *bootstrapped_at, *is_used)))
         });
         let cluster = facts(5, 5, true);
         let leaderless_for = (!is_leader).then_some(Duration::MAX);
         let status = ClusterStatus::Member { cluster, is_leader, leaderless_for };
         let step = decide(node(77), &status, Duration::MAX, &neighbours.collect());
-        prop_assert_eq!(matches!(step, FoundingStep::Stay { .. }), true);
+        prop_assert_eq!(matches!(step, BootstrapStep::Stay { .. }), true);
     }
 }

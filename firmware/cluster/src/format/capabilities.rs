@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 
 /// The number of supported fields or variants of each type, keyed by a hash of its name.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Vocabulary(BTreeMap<u32, u16>);
+pub struct SchemaCapabilities(BTreeMap<u32, u16>);
 
-impl Vocabulary {
+impl SchemaCapabilities {
     /// Whether it is empty, as for stub nodes in tests.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -42,7 +42,7 @@ impl Vocabulary {
     }
 }
 
-impl fmt::Debug for Vocabulary {
+impl fmt::Debug for SchemaCapabilities {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "Vocabulary({} types)", self.0.len())
     }

@@ -2,16 +2,16 @@
 
 use std::time::Instant;
 
-use bramble_manager::consensus::{FoundError, LogError, StartError};
+use bramble_manager::consensus::{BootstrapError, LogError, StartError};
 
-use crate::board::{Boards, founding, missing, wait_until};
+use crate::board::{Boards, bootstrap_command, missing, wait_until};
 
 #[test]
 fn a_bootstrap_node_leads_commits_and_recovers_its_state() {
     let mut boards = Boards::started(1);
     assert!(boards.consensus(0).is_dormant());
     assert!(!boards.folder(0).exists(), "a dormant node has nothing on its disk");
-    boards.found(0);
+    boards.bootstrap(0);
     let began = Instant::now();
     for service in 0..100 {
         boards.create(0, service);
@@ -30,15 +30,15 @@ fn a_bootstrap_node_leads_commits_and_recovers_its_state() {
 #[test]
 fn a_cluster_is_bootstrapped_once() {
     let boards = Boards::started(1);
-    boards.found(0);
-    let again = futures_util::FutureExt::now_or_never(boards.consensus(0).found(vec![founding(0)]));
-    assert!(matches!(again, Some(Err(FoundError::AlreadyMember))));
+    boards.bootstrap(0);
+    let again = futures_util::FutureExt::now_or_never(boards.consensus(0).bootstrap(vec![bootstrap_command(0)]));
+    assert!(matches!(again, Some(Err(BootstrapError::AlreadyMember))));
 }
 
 #[test]
 fn entry_timestamps_are_monotonic() {
     let boards = Boards::started(1);
-    boards.found(0);
+    boards.bootstrap(0);
     for service in 0..20 {
         boards.create(0, service);
     }
@@ -53,21 +53,21 @@ fn entry_timestamps_are_monotonic() {
 #[test]
 fn a_node_that_leaves_erases_its_state() {
     let boards = Boards::started(1);
-    boards.found(0);
+    boards.bootstrap(0);
     boards.create(0, 1);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(boards.consensus(0).leave()).expect("it leaves");
     assert!(boards.consensus(0).is_dormant());
     assert!(!boards.folder(0).exists());
     assert!(boards.state(0).cluster().is_none());
-    boards.found(0);
+    boards.bootstrap(0);
     assert_eq!(missing(&boards.state(0), [1]).len(), 1);
 }
 
 #[test]
 fn corruption_before_the_tail_stops_the_node_and_a_torn_tail_does_not() {
     let mut boards = Boards::started(1);
-    boards.found(0);
+    boards.bootstrap(0);
     for service in 0..10 {
         boards.create(0, service);
     }

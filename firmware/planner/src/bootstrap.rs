@@ -7,7 +7,7 @@
 //!
 //! # Rules
 //! - A node that discovers a member joins it immediately.
-//! - The lowest ID bootstraps after [`FOUND_AFTER`], or from [`SEEK_FOR`] on if it has discovered
+//! - The lowest ID bootstraps after [`BOOTSTRAP_AFTER`], or from [`DISCOVERY_PERIOD`] on if it has discovered
 //!   peers but no new one for [`QUIET_FOR`]. A lone node always waits the full time.
 //! - A node waits an extra [`TIMEOUT`] per lower ID, so a hung node cannot block it forever.
 //! - Of two clusters, the used one survives, then the older, then the lower ID
@@ -26,13 +26,13 @@ use std::{collections::BTreeMap, time::Duration};
 use bramble_cluster::{ClusterId, NodeId, Timestamp};
 
 /// The minimum discovery time before bootstrapping, if peers were found.
-pub const SEEK_FOR: Duration = Duration::from_secs(2);
+pub const DISCOVERY_PERIOD: Duration = Duration::from_secs(2);
 
-/// The time without a new neighbour required to bootstrap before [`FOUND_AFTER`].
+/// The time without a new neighbour required to bootstrap before [`BOOTSTRAP_AFTER`].
 pub const QUIET_FOR: Duration = Duration::from_secs(1);
 
 /// The maximum discovery time of the node with the lowest ID.
-pub const FOUND_AFTER: Duration = Duration::from_secs(3);
+pub const BOOTSTRAP_AFTER: Duration = Duration::from_secs(3);
 
 /// The extra wait for each discovering node with a lower ID.
 pub const TIMEOUT: Duration = Duration::from_secs(4);
@@ -49,7 +49,7 @@ pub struct ClusterFacts {
     /// The cluster's ID.
     pub id: ClusterId,
     /// When it was bootstrapped, by its own clock.
-    pub founded_at: Timestamp,
+    pub bootstrapped_at: Timestamp,
     /// Whether anything was ever created in it.
     pub is_used: bool,
 }
@@ -58,7 +58,7 @@ pub struct ClusterFacts {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClusterStatus {
     /// It has no cluster.
-    Seeking,
+    Discovering,
     /// It is a member.
     Member {
         /// Its cluster.
@@ -85,7 +85,7 @@ pub struct Neighbour {
 
 /// A node's next bootstrap step.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum FoundingStep {
+pub enum BootstrapStep {
     /// Continue discovery, and decide again at the deadline.
     Wait {
         /// The deadline, on the same clock as `elapsed`.
@@ -99,7 +99,7 @@ pub enum FoundingStep {
         cluster: ClusterId,
     },
     /// Bootstrap a cluster.
-    Found,
+    Bootstrap,
     /// Remain a member of the cluster.
     Stay {
         /// Other used clusters with the same key, between which the administrator must choose.
@@ -122,7 +122,7 @@ impl ClusterFacts {
 
     /// The lower rank survives.
     fn rank(&self) -> (bool, Timestamp, ClusterId) {
-        (!self.is_used, self.founded_at, self.id)
+        (!self.is_used, self.bootstrapped_at, self.id)
     }
 }
 
@@ -132,9 +132,9 @@ pub fn decide(
     status: &ClusterStatus,
     elapsed: Duration,
     neighbours: &BTreeMap<NodeId, Neighbour>,
-) -> FoundingStep {
+) -> BootstrapStep {
     match status {
-        ClusterStatus::Seeking => seek(me, elapsed, neighbours),
+        ClusterStatus::Discovering => discover(me, elapsed, neighbours),
         ClusterStatus::Member { cluster, is_leader, leaderless_for } => {
             let may_decide =
                 *is_leader || leaderless_for.is_some_and(|since| since >= LEADERLESS_AFTER);
@@ -143,23 +143,23 @@ pub fn decide(
     }
 }
 
-fn seek(me: NodeId, elapsed: Duration, neighbours: &BTreeMap<NodeId, Neighbour>) -> FoundingStep {
+fn discover(me: NodeId, elapsed: Duration, neighbours: &BTreeMap<NodeId, Neighbour>) -> BootstrapStep {
     if let Some((via, cluster)) = best_member(neighbours.iter()) {
-        return FoundingStep::Join { via, cluster: cluster.id };
+        return BootstrapStep::Join { via, cluster: cluster.id };
     }
-    let until = found_at(me, neighbours);
-    if elapsed >= until { FoundingStep::Found } else { FoundingStep::Wait { until } }
+    let until = bootstrap_at(me, neighbours);
+    if elapsed >= until { BootstrapStep::Bootstrap } else { BootstrapStep::Wait { until } }
 }
 
 /// When a node that has discovered no member bootstraps.
-fn found_at(me: NodeId, neighbours: &BTreeMap<NodeId, Neighbour>) -> Duration {
+fn bootstrap_at(me: NodeId, neighbours: &BTreeMap<NodeId, Neighbour>) -> Duration {
     let lower = u32::try_from(neighbours.range(..me).count()).unwrap_or(u32::MAX);
     if lower > 0 {
-        return FOUND_AFTER.saturating_add(TIMEOUT.saturating_mul(lower)) + jitter(me);
+        return BOOTSTRAP_AFTER.saturating_add(TIMEOUT.saturating_mul(lower)) + jitter(me);
     }
     match neighbours.values().map(|neighbour| neighbour.first_heard).max() {
-        Some(last) => (SEEK_FOR + jitter(me)).max(last.saturating_add(QUIET_FOR)).min(FOUND_AFTER),
-        None => FOUND_AFTER + jitter(me),
+        Some(last) => (DISCOVERY_PERIOD + jitter(me)).max(last.saturating_add(QUIET_FOR)).min(BOOTSTRAP_AFTER),
+        None => BOOTSTRAP_AFTER + jitter(me),
     }
 }
 
@@ -173,7 +173,7 @@ fn meet(
     mine: &ClusterFacts,
     may_decide: bool,
     neighbours: &BTreeMap<NodeId, Neighbour>,
-) -> FoundingStep {
+) -> BootstrapStep {
     let others = neighbours
         .iter()
         .filter(|(_, neighbour)| neighbour.cluster.is_some_and(|other| other.id != mine.id));
@@ -182,13 +182,13 @@ fn meet(
         let mut rivals: Vec<ClusterId> = used.map(|cluster| cluster.id).collect();
         rivals.sort_unstable();
         rivals.dedup();
-        return FoundingStep::Stay { rivals };
+        return BootstrapStep::Stay { rivals };
     }
     let survivors =
         others.filter(|(_, neighbour)| neighbour.cluster.is_some_and(|other| other.survives(mine)));
     match best_member(survivors) {
-        Some((via, other)) if may_decide => FoundingStep::Dissolve { via, into: other.id },
-        _ => FoundingStep::Stay { rivals: Vec::new() },
+        Some((via, other)) if may_decide => BootstrapStep::Dissolve { via, into: other.id },
+        _ => BootstrapStep::Stay { rivals: Vec::new() },
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bramble_cluster::{ClusterId, NodeId, Timestamp};
 
-use super::super::{ClusterFacts, ClusterStatus, FoundingStep, Neighbour, decide};
+use super::super::{ClusterFacts, ClusterStatus, BootstrapStep, Neighbour, decide};
 
 /// The poll interval, in milliseconds.
 const STEP: u64 = 20;
@@ -38,7 +38,7 @@ pub(super) struct Ether {
     boards: BTreeMap<NodeId, Board>,
     mail: BTreeMap<(u64, u64), Mail>,
     sent: u64,
-    founded: u32,
+    bootstrapped: u32,
 }
 
 #[derive(Debug)]
@@ -72,7 +72,7 @@ impl Ether {
             boards: BTreeMap::new(),
             mail: BTreeMap::new(),
             sent: 0,
-            founded: 0,
+            bootstrapped: 0,
         };
         for _ in 0..boards {
             let id = NodeId::from_random(u128::from(ether.draw(u64::MAX)));
@@ -114,8 +114,8 @@ impl Ether {
             && self.boards.values().filter(|board| board.is_leader).count() == 1
     }
 
-    pub(super) fn founded(&self) -> u32 {
-        self.founded
+    pub(super) fn bootstrapped(&self) -> u32 {
+        self.bootstrapped
     }
 
     /// A random number below `bound`, from splitmix64.
@@ -191,7 +191,7 @@ impl Ether {
         self.watch_leader(id);
         let board = &self.boards[&id];
         let status = match board.cluster {
-            None => ClusterStatus::Seeking,
+            None => ClusterStatus::Discovering,
             Some(cluster) => ClusterStatus::Member {
                 cluster,
                 is_leader: board.is_leader,
@@ -199,22 +199,22 @@ impl Ether {
             },
         };
         match decide(id, &status, elapsed, &board.neighbours) {
-            FoundingStep::Wait { .. } | FoundingStep::Stay { .. } => {}
-            FoundingStep::Found => {
+            BootstrapStep::Wait { .. } | BootstrapStep::Stay { .. } => {}
+            BootstrapStep::Bootstrap => {
                 let cluster = ClusterFacts {
                     id: ClusterId::from_random(u128::from(self.draw(u64::MAX))),
                     // Boards have no reliable clock, so the time is arbitrary.
-                    founded_at: Timestamp::from_millis(self.draw(1_000)),
+                    bootstrapped_at: Timestamp::from_millis(self.draw(1_000)),
                     is_used: false,
                 };
-                self.founded += 1;
+                self.bootstrapped += 1;
                 self.change(id, Some(cluster), true);
             }
-            FoundingStep::Join { via, cluster } => {
+            BootstrapStep::Join { via, cluster } => {
                 self.boards.get_mut(&id).expect("a node").joining =
                     Some((self.now + JOINING, via, cluster));
             }
-            FoundingStep::Dissolve { via, into } => {
+            BootstrapStep::Dissolve { via, into } => {
                 // Dissolve only if the other cluster would admit this node now.
                 if self.boards[&via].cluster.is_some_and(|cluster| cluster.id == into) {
                     self.change(id, None, false);

@@ -17,7 +17,7 @@ pub(crate) const SERIAL_LABEL: &str = "pending.serial";
 pub(crate) const MAC_LABEL: &str = "pending.mac";
 
 /// Maximum pending nodes.
-const APPLICANTS: usize = 32;
+const PENDING_NODES_MAX: usize = 32;
 /// A pending node and its approval expire after this long without a request.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 /// Maximum length of a self-reported text.
@@ -25,7 +25,7 @@ const NAME: usize = 63;
 
 /// A node waiting for approval to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Applicant {
+pub struct PendingNode {
     /// The digest of the node's public key.
     pub key: Digest,
     /// The node's self-reported host name.
@@ -51,9 +51,9 @@ pub struct Applicant {
 
 /// The pending nodes, each with the time of its last request.
 #[derive(Debug, Default)]
-pub(crate) struct Applicants(Vec<(Applicant, Instant)>);
+pub(crate) struct PendingNodes(Vec<(PendingNode, Instant)>);
 
-impl Applicants {
+impl PendingNodes {
     /// Records a request, and refuses it unless the node is approved.
     pub(crate) fn ask(
         &mut self,
@@ -62,7 +62,7 @@ impl Applicants {
         now: Instant,
     ) -> Result<(), JoinRefusal> {
         self.forget(now);
-        let is_it = |it: &Applicant| (it.key, it.node) == (node.key, node.id);
+        let is_it = |it: &PendingNode| (it.key, it.node) == (node.key, node.id);
         if let Some((known, asked)) = self.0.iter_mut().find(|(it, _)| is_it(it)) {
             *asked = now;
             return match std::mem::take(&mut known.must_blink) {
@@ -72,10 +72,10 @@ impl Applicants {
             };
         }
         self.0.retain(|(other, _)| other.address != address && other.key != node.key);
-        if self.0.len() < APPLICANTS {
+        if self.0.len() < PENDING_NODES_MAX {
             let labels = &node.description.engine_labels;
             let label = |name: &str| printable(labels.get(name).map_or("", String::as_str));
-            let applicant = Applicant {
+            let pending_node = PendingNode {
                 key: node.key,
                 hostname: printable(&node.description.hostname).replace(' ', ""),
                 address,
@@ -88,7 +88,7 @@ impl Applicants {
                 name: String::new(),
                 must_blink: false,
             };
-            self.0.push((applicant, now));
+            self.0.push((pending_node, now));
         }
         Err(JoinRefusal::Waiting)
     }
@@ -101,8 +101,8 @@ impl Applicants {
 
     /// Answers the next request of this node with [`JoinRefusal::Blink`].
     pub(crate) fn blink(&mut self, key: Digest) {
-        if let Some(applicant) = self.find(key) {
-            applicant.must_blink = applicant.is_current;
+        if let Some(pending_node) = self.find(key) {
+            pending_node.must_blink = pending_node.is_current;
         }
     }
 
@@ -111,11 +111,11 @@ impl Applicants {
         self.find(key).map(|it| it.name.clone()).unwrap_or_default()
     }
 
-    fn find(&mut self, key: Digest) -> Option<&mut Applicant> {
+    fn find(&mut self, key: Digest) -> Option<&mut PendingNode> {
         self.0.iter_mut().map(|(it, _)| it).find(|it| it.key == key)
     }
 
-    pub(crate) fn list(&mut self, now: Instant) -> Vec<Applicant> {
+    pub(crate) fn list(&mut self, now: Instant) -> Vec<PendingNode> {
         self.forget(now);
         self.0.iter().map(|(it, _)| it.clone()).collect()
     }
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn approval_is_bound_to_one_key_and_expires() {
-        let (mut all, now, pi) = (Applicants::default(), Instant::now(), board(1, 1));
+        let (mut all, now, pi) = (PendingNodes::default(), Instant::now(), board(1, 1));
         assert!(!all.consent(pi.key, "", now), "a node must ask first");
         assert!(all.ask(&pi, at(1), now).is_err() && all.ask(&pi, at(1), now).is_err());
         assert_eq!(all.list(now)[0].hostname, "pi-4");
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn hardware_is_bounded_text_and_an_older_release_is_not_asked_to_blink() {
-        let (mut all, now, mut new) = (Applicants::default(), Instant::now(), board(1, 1));
+        let (mut all, now, mut new) = (PendingNodes::default(), Instant::now(), board(1, 1));
         new.description.engine_labels.insert(MAC_LABEL.to_owned(), "\u{202e}a\r".repeat(99));
         for (node, host, answer) in
             [(new, 1, JoinRefusal::Blink), (board(2, 2), 2, JoinRefusal::Waiting)]
@@ -175,11 +175,11 @@ mod tests {
 
     #[test]
     fn each_address_gets_one_entry_and_evicts_no_other() {
-        let (mut all, now) = (Applicants::default(), Instant::now());
+        let (mut all, now) = (PendingNodes::default(), Instant::now());
         all.ask(&board(1, 1), at(1), now).unwrap_err();
         assert!(!(2..200).any(|key| all.ask(&board(2, key), at(2), now).is_ok()));
         assert_eq!(all.list(now).len(), 2);
         assert!(!(2..200).any(|key| all.ask(&board(2, key), at(key), now).is_ok()));
-        assert_eq!((all.list(now).len(), all.list(now)[0].address), (APPLICANTS, at(1)));
+        assert_eq!((all.list(now).len(), all.list(now)[0].address), (PENDING_NODES_MAX, at(1)));
     }
 }
