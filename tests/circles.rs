@@ -22,8 +22,8 @@ type Files = BTreeMap<Name, BTreeSet<Name>>;
 fn no_import_cycle_exists_between_files() {
     let mut circles = BTreeSet::new();
     for entry in fs::read_dir(root().join("firmware")).expect("firmware/ exists") {
-        let folder = entry.expect("an entry").path();
-        let files = read_files(&folder.join("src"), true);
+        let directory = entry.expect("an entry").path();
+        let files = read_files(&directory.join("src"), true);
         let imports = |(file, names): (&Name, &BTreeSet<Name>)| {
             let others = names.iter().map(|name| file_of(&files, name, 0));
             (file.clone(), others.filter(|other| !file.starts_with(other)).collect())
@@ -31,7 +31,7 @@ fn no_import_cycle_exists_between_files() {
         let imports: Files = files.iter().map(imports).collect();
         for circle in files.keys().filter_map(|file| shortest_circle(&imports, file)) {
             let circle: Vec<_> = circle.iter().map(|file| file.join("/")).collect();
-            circles.insert(format!("{}: {}", relative(&folder), circle.join(" -> ")));
+            circles.insert(format!("{}: {}", relative(&directory), circle.join(" -> ")));
         }
     }
     assert!(circles.is_empty(), "these files import each other: {circles:#?}");
@@ -95,10 +95,10 @@ fn file_of(files: &Files, name: &[String], steps: usize) -> Name {
     }
 }
 
-fn read_files(folder: &Path, allows_split_impls: bool) -> Files {
+fn read_files(directory: &Path, allows_split_impls: bool) -> Files {
     let mut texts = BTreeMap::new();
-    for_each_source(folder, &mut |path, text| {
-        let path = path.strip_prefix(folder).expect("it is inside").with_extension("");
+    for_each_source(directory, &mut |path, text| {
+        let path = path.strip_prefix(directory).expect("it is inside").with_extension("");
         let file: Name = path.iter().map(|part| part.to_string_lossy().into_owned()).collect();
         let file = if file == ["lib"] || file == ["main"] { Name::new() } else { file };
         if !file.iter().any(|part| part == "tests") {

@@ -5,14 +5,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Writes a `docker-registry serve` configuration with storage in `folder`, and appends `more`.
+/// Writes a `docker-registry serve` configuration with storage in `directory`, and appends `more`.
 ///
 /// # Panics
 /// If it cannot be written.
 #[must_use]
-pub fn configure(folder: &Path, address: &str, more: &str) -> PathBuf {
-    let config = folder.join("registry.yml");
-    let storage = folder.join("storage");
+pub fn configure(directory: &Path, address: &str, more: &str) -> PathBuf {
+    let config = directory.join("registry.yml");
+    let storage = directory.join("storage");
     let text = format!(
         "version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {}\nhttp:\n  addr: {address}\n{more}",
         storage.display()

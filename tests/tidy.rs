@@ -58,10 +58,10 @@ const FILE_LINES_MAX: usize = 500;
 fn crates_import_only_what_the_architecture_allows() {
     let mut table = import_table();
     for entry in fs::read_dir(root().join("firmware")).expect("firmware/ exists") {
-        let folder = entry.expect("an entry").path();
-        let name = folder.file_name().and_then(|name| name.to_str()).expect("a name");
+        let directory = entry.expect("an entry").path();
+        let name = directory.file_name().and_then(|name| name.to_str()).expect("a name");
         let allowed = table.remove(name).unwrap_or_else(|| panic!("ARCHITECTURE.md: no {name}/"));
-        let manifest = fs::read_to_string(folder.join("Cargo.toml")).expect("a manifest");
+        let manifest = fs::read_to_string(directory.join("Cargo.toml")).expect("a manifest");
         let product = manifest.split("[dev-dependencies]").next().unwrap_or_default();
         for import in product.lines().filter_map(|line| line.strip_prefix("bramble-")) {
             let import = import.split(['.', ' ', '=']).next().unwrap_or_default();
@@ -165,9 +165,9 @@ fn no_file_has_marks_of_unfinished_work() {
 #[test]
 fn every_crate_opens_with_what_it_owns() {
     for krate in import_table().keys() {
-        let folder = root().join("firmware").join(krate).join("src");
+        let directory = root().join("firmware").join(krate).join("src");
         let path =
-            [folder.join("lib.rs"), folder.join("main.rs")].into_iter().find(|path| path.exists());
+            [directory.join("lib.rs"), directory.join("main.rs")].into_iter().find(|path| path.exists());
         let text = fs::read_to_string(path.expect("a crate root")).expect("it can be read");
         let opening = text.lines().take_while(|line| line.starts_with("//!")).count();
         assert!(opening >= 5, "{krate}: the crate root opens with {opening} lines of what it owns");
@@ -180,9 +180,9 @@ fn unsafe_code_is_only_where_the_kernel_demands_it() {
         if ["allocator", "host", "containers", "drbd", "network"].contains(&krate.as_str()) {
             continue;
         }
-        let folder = root().join("firmware").join(krate).join("src");
+        let directory = root().join("firmware").join(krate).join("src");
         let path =
-            [folder.join("lib.rs"), folder.join("main.rs")].into_iter().find(|path| path.exists());
+            [directory.join("lib.rs"), directory.join("main.rs")].into_iter().find(|path| path.exists());
         let text = fs::read_to_string(path.expect("a crate root")).expect("it can be read");
         assert!(text.contains("#![forbid(unsafe_code)]"), "{krate} does not forbid unsafe code");
     }
@@ -197,15 +197,15 @@ fn every_dependency_is_named_in_the_source() {
     let members =
         members.chain(["image-build", "tests", "tests/simulation"].map(|it| root().join(it)));
     let mut asked_for = BTreeSet::new();
-    for folder in members {
+    for directory in members {
         let mut words = BTreeSet::new();
-        for_each_source(&folder, &mut |_, text| {
+        for_each_source(&directory, &mut |_, text| {
             let is_between = |letter: char| !letter.is_alphanumeric() && letter != '_';
             words.extend(text.split(is_between).map(str::to_owned));
         });
-        for dependency in dependencies(&manifest(&folder)) {
+        for dependency in dependencies(&manifest(&directory)) {
             let is_named = words.contains(&dependency.replace('-', "_"));
-            assert!(is_named, "{} does not use {dependency}", relative(&folder));
+            assert!(is_named, "{} does not use {dependency}", relative(&directory));
             asked_for.insert(dependency);
         }
     }
@@ -231,8 +231,8 @@ fn no_test_is_retried() {
     assert_eq!(retries, ["retries = 0"]);
 }
 
-fn manifest(folder: &Path) -> toml::Value {
-    let text = fs::read_to_string(folder.join("Cargo.toml")).expect("a manifest");
+fn manifest(directory: &Path) -> toml::Value {
+    let text = fs::read_to_string(directory.join("Cargo.toml")).expect("a manifest");
     toml::from_str(&text).expect("it is TOML")
 }
 
@@ -280,12 +280,12 @@ fn code_lines(text: &str) -> impl Iterator<Item = &str> {
     product_lines(text).map(|(_, line)| line).filter(|line| !line.trim_start().starts_with("//"))
 }
 
-fn for_each_source(folder: &Path, check: &mut dyn FnMut(&Path, &str)) {
-    for_each_file(folder, "rs", check);
+fn for_each_source(directory: &Path, check: &mut dyn FnMut(&Path, &str)) {
+    for_each_file(directory, "rs", check);
 }
 
-fn for_each_file(folder: &Path, kind: &str, check: &mut dyn FnMut(&Path, &str)) {
-    for entry in fs::read_dir(folder).expect("a directory") {
+fn for_each_file(directory: &Path, kind: &str, check: &mut dyn FnMut(&Path, &str)) {
+    for entry in fs::read_dir(directory).expect("a directory") {
         let path = entry.expect("an entry").path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if path.is_dir() {

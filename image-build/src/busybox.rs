@@ -65,10 +65,10 @@ fn archive(
         let path = path.replace("usr/sbin/", "bin/").replace("usr/bin/", "bin/");
         archive.append_data(&mut header, path, content)?;
     }
-    let folder = firmware::target_folder().join("busybox");
-    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    let path = folder.join(format!("{name}.tar"));
-    let partial = folder.join(format!("{name}.{}", std::process::id()));
+    let directory = firmware::target_directory().join("busybox");
+    fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    let path = directory.join(format!("{name}.tar"));
+    let partial = directory.join(format!("{name}.{}", std::process::id()));
     fs::write(&partial, archive.into_inner()?)?;
     fs::rename(&partial, &path).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)
@@ -79,10 +79,10 @@ pub(crate) fn path(kind: Kind) -> Result<PathBuf> {
     let lock = Lock::read()?;
     let locked = lock.find("busybox-static", kind.debian_arch())?;
     let tree = packages::unpack(&[locked])?;
-    let folder = firmware::target_folder().join("busybox");
-    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    let path = folder.join(kind.debian_arch());
-    let partial = folder.join(format!("{}.{}", kind.debian_arch(), std::process::id()));
+    let directory = firmware::target_directory().join("busybox");
+    fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    let path = directory.join(kind.debian_arch());
+    let partial = directory.join(format!("{}.{}", kind.debian_arch(), std::process::id()));
     fs::write(&partial, tree.expect("usr/bin/busybox")?)?;
     fs::set_permissions(&partial, Permissions::from_mode(0o755))?;
     fs::rename(&partial, &path).with_context(|| format!("cannot write {}", path.display()))?;

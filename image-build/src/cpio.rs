@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, io::Write};
 
 use anyhow::{Context, Result};
 
-const FOLDER: u32 = 0o04_0755;
+const DIRECTORY: u32 = 0o04_0755;
 const LINK: u32 = 0o12_0777;
 const FILE: u32 = 0o10_0000;
 const CHARACTER_DEVICE: u32 = 0o02_0600;
@@ -35,8 +35,8 @@ impl Archive {
     }
 
     /// Adds an empty directory.
-    pub(crate) fn folder(&mut self, path: &str) {
-        self.insert(path, FOLDER, (0, 0), Vec::new());
+    pub(crate) fn directory(&mut self, path: &str) {
+        self.insert(path, DIRECTORY, (0, 0), Vec::new());
     }
 
     /// Adds a character device.
@@ -47,7 +47,7 @@ impl Archive {
     /// Adds an entry and its parent directories, which the kernel does not create.
     fn insert(&mut self, path: &str, mode: u32, device: (u32, u32), content: Vec<u8>) {
         for (end, _) in path.match_indices('/') {
-            let above = Entry { mode: FOLDER, device: (0, 0), content: Vec::new() };
+            let above = Entry { mode: DIRECTORY, device: (0, 0), content: Vec::new() };
             self.entries.entry(path[..end].to_owned()).or_insert(above);
         }
         self.entries.insert(path.to_owned(), Entry { mode, device, content });
@@ -68,7 +68,7 @@ impl Archive {
 fn append(bytes: &mut Vec<u8>, number: u32, path: &str, entry: &Entry) -> Result<()> {
     let size = u32::try_from(entry.content.len())
         .with_context(|| format!("/{path} is too large for an initramfs"))?;
-    let links = if entry.mode == FOLDER { 2 } else { 1 };
+    let links = if entry.mode == DIRECTORY { 2 } else { 1 };
     let (major, minor) = entry.device;
     let header = ::cpio::NewcBuilder::new(path).ino(number).mode(entry.mode).nlink(links);
     let mut writer = header.rdev_major(major).rdev_minor(minor).write(bytes, size);

@@ -47,10 +47,10 @@ const CONFIGURATION: &str = "\
 /// The file system's bytes.
 pub(crate) fn empty() -> Result<Vec<u8>> {
     let mke2fs = tools::find("mke2fs", "e2fsprogs")?;
-    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let path = folder.path().join("data.ext4");
+    let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let path = directory.path().join("data.ext4");
     File::create(&path)?.set_len(SIZE as u64)?;
-    let configuration = folder.path().join("mke2fs.conf");
+    let configuration = directory.path().join("mke2fs.conf");
     fs::write(&configuration, CONFIGURATION)?;
     tools::run(
         Command::new(mke2fs)

@@ -97,10 +97,10 @@ impl Tree {
         self.file(path).with_context(|| format!("no locked package has /{path}"))
     }
 
-    /// Paths of all files below `folder`, which ends with a slash.
-    pub(crate) fn below<'a>(&'a self, folder: &'a str) -> impl Iterator<Item = &'a str> {
-        let all = self.entries.range(folder.to_owned()..).map(|(path, _)| path.as_str());
-        all.take_while(move |path| path.starts_with(folder))
+    /// Paths of all files below `directory`, which ends with a slash.
+    pub(crate) fn below<'a>(&'a self, directory: &'a str) -> impl Iterator<Item = &'a str> {
+        let all = self.entries.range(directory.to_owned()..).map(|(path, _)| path.as_str());
+        all.take_while(move |path| path.starts_with(directory))
     }
 }
 
@@ -152,10 +152,10 @@ mod tests {
         link.set_entry_type(tar::EntryType::Symlink);
         link.set_size(0);
         tar.append_link(&mut link, "./usr/lib/brcm/radio.bin", "../cypress/radio.bin").unwrap();
-        let mut folder = tar::Header::new_gnu();
-        folder.set_entry_type(tar::EntryType::Symlink);
-        folder.set_size(0);
-        tar.append_link(&mut folder, "./usr/lib/radios", "brcm").unwrap();
+        let mut directory = tar::Header::new_gnu();
+        directory.set_entry_type(tar::EntryType::Symlink);
+        directory.set_size(0);
+        tar.append_link(&mut directory, "./usr/lib/radios", "brcm").unwrap();
         let tar = zstd::encode_all(&tar.into_inner().unwrap()[..], 1).unwrap();
         let mut deb = b"!<arch>\n".to_vec();
         deb.extend(member("debian-binary", b"2.0\n"));

@@ -22,7 +22,7 @@ const FIRST_CLUSTER: u32 = 2;
 /// 1 January 2026 as a FAT date.
 const DATE: u16 = (46 << 9) | (1 << 5) | 1;
 
-const FOLDER: u8 = 0x10;
+const DIRECTORY: u8 = 0x10;
 const ARCHIVE: u8 = 0x20;
 const LABEL: u8 = 0x08;
 
@@ -130,20 +130,20 @@ impl<'a> Writer<'a> {
 
     /// Writes all files and directories; returns the root's first cluster.
     fn fill(&mut self) -> Result<u32> {
-        let mut folders: BTreeMap<&str, Vec<(&str, &[u8])>> = BTreeMap::new();
-        folders.insert("", Vec::new());
+        let mut directories: BTreeMap<&str, Vec<(&str, &[u8])>> = BTreeMap::new();
+        directories.insert("", Vec::new());
         for (path, content) in &self.volume.files {
-            let (folder, name) = path.split_once('/').unwrap_or(("", path));
-            folders.entry(folder).or_default().push((name, content));
+            let (directory, name) = path.split_once('/').unwrap_or(("", path));
+            directories.entry(directory).or_default().push((name, content));
         }
-        let in_root = folders.remove("").unwrap_or_default();
+        let in_root = directories.remove("").unwrap_or_default();
 
         // The root directory is allocated first, and its size depends on the names in it.
         let mut root = Vec::new();
         root.extend(entry(names::label(&self.volume.label), LABEL, 0, 0)?);
         let mut numbers = names::Numbers::default();
         let mut shorts = Vec::new();
-        for name in folders.keys().copied().chain(in_root.iter().map(|(name, _)| *name)) {
+        for name in directories.keys().copied().chain(in_root.iter().map(|(name, _)| *name)) {
             let (short, long) = names::entries(name, &mut numbers)?;
             shorts.push((short, long));
         }
@@ -152,11 +152,11 @@ impl<'a> Writer<'a> {
         self.table.resize(self.table.len() + self.gap, FREE);
 
         let mut shorts = shorts.into_iter();
-        for (name, files) in &folders {
+        for (name, files) in &directories {
             let (short, long) = shorts.next().context("a directory has no name")?;
-            let cluster = self.folder(name, files)?;
+            let cluster = self.directory(name, files)?;
             root.extend(long.concat());
-            root.extend(entry(short, FOLDER, cluster, 0)?);
+            root.extend(entry(short, DIRECTORY, cluster, 0)?);
         }
         for (_, content) in &in_root {
             let (short, long) = shorts.next().context("a file has no name")?;
@@ -173,7 +173,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes a directory and its files; returns its first cluster.
-    fn folder(&mut self, name: &str, files: &[(&str, &[u8])]) -> Result<u32> {
+    fn directory(&mut self, name: &str, files: &[(&str, &[u8])]) -> Result<u32> {
         let mut numbers = names::Numbers::default();
         let mut named = Vec::new();
         for (name, content) in files {
@@ -186,8 +186,8 @@ impl<'a> Writer<'a> {
         let cluster =
             self.allocate(entries * ENTRY_BYTES).with_context(|| format!("directory {name}"))?;
         let mut bytes = Vec::new();
-        bytes.extend(entry(*b".          ", FOLDER, cluster, 0)?);
-        bytes.extend(entry(*b"..         ", FOLDER, 0, 0)?);
+        bytes.extend(entry(*b".          ", DIRECTORY, cluster, 0)?);
+        bytes.extend(entry(*b"..         ", DIRECTORY, 0, 0)?);
         for ((short, long), content) in named {
             let start = self.store(content)?;
             bytes.extend(long.concat());

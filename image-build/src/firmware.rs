@@ -127,7 +127,7 @@ fn short_paths() -> Vec<String> {
 /// The path of the built program. For a release, that is a copy without symbols.
 fn binary(program: &str, target: &str, profile: &str) -> Result<PathBuf> {
     let directory =
-        target_folder().join(target).join(if profile == "dev" { "debug" } else { profile });
+        target_directory().join(target).join(if profile == "dev" { "debug" } else { profile });
     if profile != "release" {
         return Ok(directory.join(program));
     }
@@ -152,12 +152,12 @@ pub(crate) fn symbols(binary: &Path) -> Option<PathBuf> {
 }
 
 /// Writes the man pages and shell completions to a directory.
-pub(crate) fn write_manual(folder: &Path, archs: &[String], profile: &str) -> Result<()> {
+pub(crate) fn write_manual(directory: &Path, archs: &[String], profile: &str) -> Result<()> {
     // Reuse the release's libraries if this host can run them.
     let host = std::env::consts::ARCH;
     let profile = if archs.iter().any(|arch| arch == host) { profile } else { "quick" };
     let mut cargo = cargo("run", WHOLE, &[&target(host)?], profile);
-    cargo.args(["--features", "manual"]).env(MANUAL, folder);
+    cargo.args(["--features", "manual"]).env(MANUAL, directory);
     let status = cargo.status().context("cannot start cargo")?;
     if !status.success() {
         bail!("failed to generate the manual: cargo failed with {status}");
@@ -182,9 +182,9 @@ fn commit_time() -> Option<u64> {
 }
 
 /// Cargo's target directory.
-pub(crate) fn target_folder() -> PathBuf {
+pub(crate) fn target_directory() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR")
-        .map_or_else(|| crate::root().join("target"), |folder| crate::root().join(folder))
+        .map_or_else(|| crate::root().join("target"), |directory| crate::root().join(directory))
 }
 
 fn has_target(target: &str) -> bool {

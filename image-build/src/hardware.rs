@@ -67,10 +67,10 @@ impl Feature {
 }
 
 /// All boards whose file's name begins with `prefix`, by that name.
-pub(crate) fn boards(folder: &Path, prefix: &str) -> Result<BTreeMap<String, Board>> {
+pub(crate) fn boards(directory: &Path, prefix: &str) -> Result<BTreeMap<String, Board>> {
     let mut boards = BTreeMap::new();
     let listed =
-        fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?;
+        fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))?;
     for entry in listed {
         let path = entry?.path();
         let stem = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
@@ -82,8 +82,8 @@ pub(crate) fn boards(folder: &Path, prefix: &str) -> Result<BTreeMap<String, Boa
 }
 
 /// The features by name.
-pub(crate) fn features(folder: &Path) -> Result<BTreeMap<String, Feature>> {
-    parse(&folder.join("features.toml"))
+pub(crate) fn features(directory: &Path) -> Result<BTreeMap<String, Feature>> {
+    parse(&directory.join("features.toml"))
 }
 
 /// Reads the TOML file at `path`.
@@ -97,16 +97,16 @@ pub(crate) fn parse<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T> {
 mod tests {
     use super::*;
 
-    fn folder() -> std::path::PathBuf {
+    fn directory() -> std::path::PathBuf {
         crate::root().join("hardware")
     }
 
     #[test]
     fn every_board_is_described() {
-        let boards = boards(&folder(), "").map(|boards| boards.into_keys().collect::<Vec<_>>());
+        let boards = boards(&directory(), "").map(|boards| boards.into_keys().collect::<Vec<_>>());
         // `features.toml` does not parse as a board profile.
         assert!(boards.is_err());
-        let pis = super::boards(&folder(), "raspberry-pi-").unwrap();
+        let pis = super::boards(&directory(), "raspberry-pi-").unwrap();
         assert_eq!(pis.len(), 8);
         for (file, board) in pis {
             assert!(!board.dtb.is_empty() && !board.modules.is_empty(), "{file}");
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_feature_is_for_the_images_it_names() {
-        let features = features(&folder()).unwrap();
+        let features = features(&directory()).unwrap();
         assert!(features["storage"].is_for("rpi") && !features["storage"].is_for("qemu-x86_64"));
         assert!(features["files"].is_for("qemu-arm64"));
         assert!(features["files"].boot.contains(&"vfat".to_owned()));

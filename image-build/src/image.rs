@@ -60,9 +60,9 @@ pub(crate) fn build(order: &Order) -> Result<()> {
     };
     let binary = output::read(&binary)?;
     let modules = Modules::new(&tree)?;
-    let folder = crate::root().join("hardware");
-    let boards = hardware::boards(&folder, kind.boards())?;
-    let features = hardware::features(&folder)?;
+    let directory = crate::root().join("hardware");
+    let boards = hardware::boards(&directory, kind.boards())?;
+    let features = hardware::features(&directory)?;
     let data = data::empty()?;
     let ingredients = initramfs::Ingredients {
         kind,

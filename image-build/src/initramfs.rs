@@ -49,8 +49,8 @@ pub(crate) struct Summary {
 /// Makes the archive.
 pub(crate) fn build(from: &Ingredients<'_>) -> Result<(Vec<u8>, Summary)> {
     let mut archive = Archive::default();
-    for folder in ["dev", "proc", "sys", "run", "tmp", "card", "data", "root"] {
-        archive.folder(folder);
+    for directory in ["dev", "proc", "sys", "run", "tmp", "card", "data", "root"] {
+        archive.directory(directory);
     }
     archive.device("dev/console", 5, 1);
     archive.file("init", 0o755, from.binary);
@@ -101,18 +101,18 @@ fn add_modules(archive: &mut Archive, from: &Ingredients<'_>, summary: &mut Summ
     let selection = from.modules.select(boot.iter().copied().chain(others))?;
     summary.compatible = from.modules.compatible(&selection)?;
 
-    let folder = format!("lib/modules/{}", from.modules.release);
+    let directory = format!("lib/modules/{}", from.modules.release);
     for path in selection.paths() {
         let module = from.modules.kernel_file(path)?;
         summary.modules += 1;
         summary.module_bytes += module.len();
-        archive.file(&format!("{folder}/{path}"), 0o644, module);
+        archive.file(&format!("{directory}/{path}"), 0o644, module);
     }
-    archive.file(&format!("{folder}/modules.dep"), 0o644, selection.dependencies());
-    archive.file(&format!("{folder}/modules.alias"), 0o644, selection.aliases());
-    archive.file(&format!("{folder}/modules.softdep"), 0o644, selection.softdeps());
+    archive.file(&format!("{directory}/modules.dep"), 0o644, selection.dependencies());
+    archive.file(&format!("{directory}/modules.alias"), 0o644, selection.aliases());
+    archive.file(&format!("{directory}/modules.softdep"), 0o644, selection.softdeps());
     let builtin = from.modules.kernel_file("modules.builtin")?;
-    archive.file(&format!("{folder}/modules.builtin"), 0o644, builtin);
+    archive.file(&format!("{directory}/modules.builtin"), 0o644, builtin);
     archive.file("etc/bramble/boot.modules", 0o644, boot.join("\n") + "\n");
     Ok(())
 }

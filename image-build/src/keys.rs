@@ -37,15 +37,15 @@ impl UpdateKeys {
     }
 }
 
-/// Generates the key pairs that `folder` lacks. A public key alone counts as a pair, because its
+/// Generates the key pairs that `directory` lacks. A public key alone counts as a pair, because its
 /// private key may be offline.
-pub(crate) fn create_missing(folder: &Path) -> Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+pub(crate) fn create_missing(directory: &Path) -> Result<()> {
+    fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
     for name in NAMES {
-        let secret = folder.join(format!("{name}.key"));
-        let public = folder.join(format!("{name}.pub"));
+        let secret = directory.join(format!("{name}.key"));
+        let public = directory.join(format!("{name}.pub"));
         if public.exists() {
-            println!("keeping the existing {name} key in {}", folder.display());
+            println!("keeping the existing {name} key in {}", directory.display());
             continue;
         }
         if !secret.exists() {
@@ -57,31 +57,31 @@ pub(crate) fn create_missing(folder: &Path) -> Result<()> {
         write(&public, &key.to_box()?.into_string(), 0o644)?;
         println!("public key for images: {}, signing key: {}", public.display(), secret.display());
     }
-    if folder.join("recovery.key").exists() {
+    if directory.join("recovery.key").exists() {
         println!("store recovery.key separately: you need it if current.key is lost or stolen");
     }
     Ok(())
 }
 
-/// The public keys in `folder`.
-pub(crate) fn read_public(folder: &Path) -> Result<Vec<PublicKey>> {
+/// The public keys in `directory`.
+pub(crate) fn read_public(directory: &Path) -> Result<Vec<PublicKey>> {
     let read = |name| {
-        let path = folder.join(name);
+        let path = directory.join(name);
         PublicKey::from_file(&path)
             .with_context(|| format!("cannot read the minisign public key {}", path.display()))
     };
     PUBLIC.into_iter().map(read).collect()
 }
 
-/// Reads a private key, and checks that it belongs to one of the public keys in `folder`.
-pub(crate) fn read_trusted_secret(path: &Path, folder: &Path) -> Result<SecretKey> {
+/// Reads a private key, and checks that it belongs to one of the public keys in `directory`.
+pub(crate) fn read_trusted_secret(path: &Path, directory: &Path) -> Result<SecretKey> {
     let secret = read_secret(path)?;
     let own = PublicKey::from_secret_key(&secret)?.to_bytes();
     ensure!(
-        read_public(folder)?.iter().any(|key| key.to_bytes() == own),
+        read_public(directory)?.iter().any(|key| key.to_bytes() == own),
         "{} matches no public key in {}: nodes would reject its updates",
         path.display(),
-        folder.display()
+        directory.display()
     );
     Ok(secret)
 }
@@ -118,22 +118,22 @@ mod tests {
 
     #[test]
     fn half_of_a_pair_is_never_replaced() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name| folder.path().join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name| directory.path().join(name);
         let public = || PUBLIC.map(|name| fs::read(path(name)).unwrap());
-        create_missing(folder.path()).unwrap();
+        create_missing(directory.path()).unwrap();
         let before = public();
         fs::remove_file(path("recovery.key")).unwrap();
         fs::remove_file(path("current.pub")).unwrap();
-        create_missing(folder.path()).unwrap();
+        create_missing(directory.path()).unwrap();
         assert_eq!(public(), before);
         assert!(!path("recovery.key").exists());
     }
 
     #[test]
     fn private_keys_are_private_and_never_replaced() {
-        let folder = tempfile::tempdir().unwrap();
-        let keys = UpdateKeys { out: folder.path().join("keys") };
+        let directory = tempfile::tempdir().unwrap();
+        let keys = UpdateKeys { out: directory.path().join("keys") };
         keys.run().unwrap();
         let secret = keys.out.join("current.key");
         assert_eq!(fs::metadata(&secret).unwrap().permissions().mode() & 0o777, 0o600);

@@ -48,16 +48,16 @@ impl<'a> Modules<'a> {
             .find_map(|path| path.strip_prefix("usr/lib/modules/")?.split('/').next())
             .context("the locked packages have no kernel")?
             .to_owned();
-        let folder = format!("usr/lib/modules/{release}/");
+        let directory = format!("usr/lib/modules/{release}/");
         let paths = tree
-            .below(&folder)
+            .below(&directory)
             .filter_map(|path| {
-                let path = path.strip_prefix(&folder)?;
+                let path = path.strip_prefix(&directory)?;
                 let name = path.rsplit('/').next()?.strip_suffix(".ko.xz")?;
                 Some((plain(name), path.to_owned()))
             })
             .collect();
-        let builtin = String::from_utf8_lossy(tree.expect(&format!("{folder}modules.builtin"))?)
+        let builtin = String::from_utf8_lossy(tree.expect(&format!("{directory}modules.builtin"))?)
             .lines()
             .filter_map(|path| Some(plain(path.rsplit('/').next()?.strip_suffix(".ko")?)))
             .collect();

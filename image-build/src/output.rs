@@ -172,11 +172,11 @@ mod tests {
 
     #[test]
     fn an_unwritable_path_is_rejected_early() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("card.img");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("card.img");
         probe(&path).unwrap();
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0, "no file is left");
-        for path in [folder.path().to_owned(), path.join("in/no/folder")] {
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0, "no file is left");
+        for path in [directory.path().to_owned(), path.join("in/no/folder")] {
             let refused = probe(&path).unwrap_err().to_string();
             assert_eq!(refused, format!("cannot write {}", path.display()));
         }
@@ -184,8 +184,8 @@ mod tests {
 
     #[test]
     fn flashing_tools_can_read_the_image() {
-        let folder = tempfile::tempdir().unwrap();
-        let (plain, out) = (folder.path().join("card.img"), folder.path().join("card.img.zst"));
+        let directory = tempfile::tempdir().unwrap();
+        let (plain, out) = (directory.path().join("card.img"), directory.path().join("card.img.zst"));
         raw(&plain, &a_card()).unwrap();
         card(&out, &a_card(), None, "release").unwrap();
         let mut image = Vec::new();
@@ -201,15 +201,15 @@ mod tests {
         let stated = zstd::zstd_safe::get_frame_content_size(&fs::read(&out).unwrap()).unwrap();
         assert_eq!(stated, Some(image.len() as u64), "Imager needs the size");
 
-        let for_etcher = folder.path().join("card.img.xz");
+        let for_etcher = directory.path().join("card.img.xz");
         xz(&for_etcher, &out, "release").unwrap();
         assert!(image == liblzma::decode_all(File::open(for_etcher).unwrap()).unwrap());
     }
 
     #[test]
     fn a_signature_is_written_and_a_stale_one_removed() {
-        let folder = tempfile::tempdir().unwrap();
-        let out = folder.path().join("slot.img");
+        let directory = tempfile::tempdir().unwrap();
+        let out = directory.path().join("slot.img");
         let pair = KeyPair::generate_unencrypted_keypair().unwrap();
         plain(&out, b"a slot", Some(&pair.sk)).unwrap();
         let text = fs::read_to_string(beside(&out, ".minisig")).unwrap();

@@ -79,9 +79,9 @@ pub(crate) fn unpack(packages: &[&Locked]) -> Result<Tree> {
 
 /// Downloads a package unless it is cached, and returns its local path.
 fn fetch(locked: &Locked) -> Result<PathBuf> {
-    let folder = cache()?;
+    let directory = cache()?;
     let name = locked.path.rsplit('/').next().unwrap_or(&locked.name);
-    let path = folder.join(name);
+    let path = directory.join(name);
     if is_sound(&path, locked) {
         return Ok(path);
     }
@@ -194,12 +194,12 @@ pub(crate) fn sha256(bytes: &[u8]) -> String {
 
 /// The package cache directory.
 fn cache() -> Result<PathBuf> {
-    let folder = std::env::var_os("XDG_CACHE_HOME").filter(|set| !set.is_empty()).map_or_else(
-        || crate::firmware::target_folder().join("packages"),
+    let directory = std::env::var_os("XDG_CACHE_HOME").filter(|set| !set.is_empty()).map_or_else(
+        || crate::firmware::target_directory().join("packages"),
         |cache| PathBuf::from(cache).join("bramble/packages"),
     );
-    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    Ok(folder)
+    fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    Ok(directory)
 }
 
 /// The mirror URLs: `BRAMBLE_DEBIAN_MIRROR`, or else those in the host's apt configuration.

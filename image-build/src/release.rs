@@ -77,7 +77,7 @@ impl Release {
             boards => boards,
         };
         let mut names = self.copy_public_keys(&out)?;
-        let key = self.keys.as_ref().map(|folder| folder.join(keys::SIGNING));
+        let key = self.keys.as_ref().map(|directory| directory.join(keys::SIGNING));
         if let Some(key) = &key {
             // Fail before the long build.
             keys::read_trusted_secret(key, &out)?;
@@ -117,11 +117,11 @@ impl Release {
 
     /// Publishes the public keys, so that users can verify signatures.
     fn copy_public_keys(&self, out: &Path) -> Result<Vec<String>> {
-        let Some(folder) = self.trusted() else { return Ok(Vec::new()) };
-        keys::read_public(folder)?;
+        let Some(directory) = self.trusted() else { return Ok(Vec::new()) };
+        keys::read_public(directory)?;
         // Copying a file onto itself would empty it.
-        if folder.canonicalize()? != out {
-            keys::PUBLIC.iter().try_for_each(|name| copy(&folder.join(name), &out.join(name)))?;
+        if directory.canonicalize()? != out {
+            keys::PUBLIC.iter().try_for_each(|name| copy(&directory.join(name), &out.join(name)))?;
         }
         Ok(keys::PUBLIC.map(str::to_owned).into())
     }

@@ -45,5 +45,5 @@ fn in_path(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     // The `PATH` of an unprivileged user omits the sbin directories.
     let all = std::env::split_paths(&path).chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
-    all.map(|folder| folder.join(program)).find(|path| Path::new(path).is_file())
+    all.map(|directory| directory.join(program)).find(|path| Path::new(path).is_file())
 }

@@ -182,8 +182,8 @@ mod tests {
 
     #[test]
     fn a_node_that_trusts_the_key_reads_the_update() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
         let pair = KeyPair::generate_unencrypted_keypair().unwrap();
         fs::write(path("it.pub"), pair.pk.to_box().unwrap().into_string()).unwrap();
         fs::write(path("it.key"), pair.sk.to_box(None).unwrap().into_string()).unwrap();
@@ -198,7 +198,7 @@ mod tests {
         };
         order.run().unwrap();
         let mut file = File::open(path("it.bup")).unwrap();
-        let header = read_head(&mut file, &Trust::read(folder.path()).unwrap()).unwrap();
+        let header = read_head(&mut file, &Trust::read(directory.path()).unwrap()).unwrap();
         assert_eq!((header.counter, header.slot), (7, content(&slot())));
         assert_eq!(header.version.to_string(), "1.2.3");
     }

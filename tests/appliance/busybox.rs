@@ -26,8 +26,8 @@ pub fn write_image(model: Model, programs: &[&Path], archive: &Path) {
     let mut image = ImageBuilder::new()
         .platform(platform)
         .file("/bin/busybox", binary, 0o755)
-        .folder("/tmp", 0o1777)
-        .folder("/data", 0o755)
+        .directory("/tmp", 0o1777)
+        .directory("/data", 0o755)
         .env("PATH=/bin")
         .command(["sh"]);
     for program in programs {

@@ -25,18 +25,18 @@ pub const ADMIN_CONFIG: &str = "[owner]\npassword = 'pbkdf2-sha256:1:00000000000
 /// A computer with a stock resolver for `.local` names.
 pub struct Computer {
     namespace: String,
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     avahi: Child,
 }
 
 impl Computer {
     pub fn new(segment: &Segment) -> Self {
         let namespace = format!("{}-computer", segment.namespace());
-        let folder = segment.folder().join("computer");
-        fs::create_dir_all(&folder).expect("a directory");
+        let directory = segment.directory().join("computer");
+        fs::create_dir_all(&directory).expect("a directory");
         run("ip", &["netns", "add", &namespace]);
         segment.lay_cable(&namespace, &[&format!("{ADDRESS}/24")]);
-        let settings = folder.join("avahi.conf");
+        let settings = directory.join("avahi.conf");
         let text = "[server]\nenable-dbus=no\n[publish]\ndisable-publishing=yes\n";
         fs::write(&settings, text).expect("its settings are written");
         // Avahi's socket path is fixed, so the computer needs a private mount under /run.
@@ -52,7 +52,7 @@ impl Computer {
             .stderr(Stdio::null())
             .spawn()
             .expect("nsenter is installed");
-        Self { namespace, folder, avahi }
+        Self { namespace, directory, avahi }
     }
 
     /// Its network namespace.
@@ -71,7 +71,7 @@ impl Computer {
         command.args(["--target", &self.avahi.id().to_string(), "--net", "--mount"]);
         command.args(["setpriv", "--pdeathsig", "KILL", program]);
         command.args(arguments).env("DOCKER_TLS_VERIFY", "1");
-        command.env("DOCKER_CERT_PATH", &self.folder);
+        command.env("DOCKER_CERT_PATH", &self.directory);
         command
     }
 
@@ -104,14 +104,14 @@ impl Computer {
     pub fn log_in(&self, page: &str) {
         // Earlier attempts would count as failed logins.
         self.wait("the password is set", || self.browse(page, &[]).1.contains(r#"id="sign-in""#));
-        let archive = self.folder.join("access.tar");
+        let archive = self.directory.join("access.tar");
         let archive = archive.to_str().expect("a path");
         let wanted = format!("name=laptop&password={PASSWORD}");
         self.wait("credentials are issued", || {
             let given = ["--output", archive, "--data", &wanted];
             self.browse(&format!("{page}/access"), &given).0 == "200"
         });
-        run("tar", &["-xf", archive, "-C", self.folder.to_str().expect("a path")]);
+        run("tar", &["-xf", archive, "-C", self.directory.to_str().expect("a path")]);
     }
 }
 

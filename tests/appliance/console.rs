@@ -172,9 +172,9 @@ mod tests {
 
     #[test]
     fn partial_lines_are_joined_and_numbers_are_parsed() {
-        let folder = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("a directory");
         let (reader, mut writer) = std::io::pipe().expect("a pipe");
-        let console = Console::read("board", reader, &folder.path().join("console"));
+        let console = Console::read("board", reader, &directory.path().join("console"));
         writer.write_all(b"bramble: PID 1 sta").expect("it is read");
         console.wait_for("PID 1", Duration::from_secs(5));
         writer.write_all(b"rted after 812 ms\r\n$ ").expect("it is read");

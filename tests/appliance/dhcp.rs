@@ -26,15 +26,15 @@ pub struct Dhcp {
 
 impl Dhcp {
     /// Starts the server in the switch's namespace.
-    pub fn start(namespace: &str, folder: &Path) -> Self {
-        let leases = folder.join("dhcp.leases");
+    pub fn start(namespace: &str, directory: &Path) -> Self {
+        let leases = directory.join("dhcp.leases");
         fs::write(&leases, "").expect("the lease file is written");
         let mut lines = vec![
             "start 10.77.0.100".to_owned(),
             "end 10.77.0.200".to_owned(),
             format!("interface {BRIDGE}"),
             format!("lease_file {}", leases.display()),
-            format!("pidfile {}", folder.join("dhcp.pid").display()),
+            format!("pidfile {}", directory.join("dhcp.pid").display()),
             "option subnet 255.255.255.0".to_owned(),
             "option router 10.77.0.1".to_owned(),
             "option dns 10.77.0.1".to_owned(),
@@ -43,9 +43,9 @@ impl Dhcp {
         for number in 1..=KNOWN_MACHINES {
             lines.push(format!("static_lease {} {}", mac(number), address(number)));
         }
-        let settings = folder.join("udhcpd.conf");
+        let settings = directory.join("udhcpd.conf");
         fs::write(&settings, lines.join("\n") + "\n").expect("the settings are written");
-        let log = fs::File::create(folder.join("dhcp.log")).expect("a log");
+        let log = fs::File::create(directory.join("dhcp.log")).expect("a log");
         let server = in_namespace(namespace, "KILL", "busybox")
             .args(["udhcpd", "-f"])
             .arg(&settings)

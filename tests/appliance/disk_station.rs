@@ -25,20 +25,20 @@ pub const NAME: &str = "nas.local";
 /// A server that exports `share` over SMB and NFSv4.
 pub struct DiskStation {
     namespace: String,
-    folder: PathBuf,
+    directory: PathBuf,
     servers: Vec<Child>,
 }
 
 impl DiskStation {
     pub fn new(segment: &Segment) -> Self {
         let namespace = format!("{}-station", segment.namespace());
-        let folder = segment.folder().join("station");
+        let directory = segment.directory().join("station");
         for part in ["share", "state"] {
-            fs::create_dir_all(folder.join(part)).expect("a directory");
+            fs::create_dir_all(directory.join(part)).expect("a directory");
         }
         run("ip", &["netns", "add", &namespace]);
         segment.lay_cable(&namespace, &[&format!("{ADDRESS}/24")]);
-        let mut station = Self { namespace, folder, servers: Vec::new() };
+        let mut station = Self { namespace, directory, servers: Vec::new() };
         station.share_by_nfs();
         station.share_as_windows_does();
         station.announce_name();
@@ -48,33 +48,33 @@ impl DiskStation {
 
     /// The shared directory.
     pub fn share(&self) -> PathBuf {
-        self.folder.join("share")
+        self.directory.join("share")
     }
 
     /// Avoids NFS 4.2, where this server's READ_PLUS returns zeros to current kernels.
     fn share_by_nfs(&mut self) {
-        let (settings, folder) = (self.folder.join("nfs.conf"), self.folder.display());
+        let (settings, directory) = (self.directory.join("nfs.conf"), self.directory.display());
         let text = format!(
             "NFS_CORE_PARAM {{ Protocols = 4; Enable_NLM = false; Enable_RQUOTA = false; }}\n\
-             NFSv4 {{ Minor_Versions = 1; Grace_Period = 1; Lease_Lifetime = 5; RecoveryBackend = fs; RecoveryRoot = {folder}/state; }}\n\
-             EXPORT {{ Export_Id = 1; Path = {folder}/share; Pseudo = /share; Access_Type = RW;\n\
+             NFSv4 {{ Minor_Versions = 1; Grace_Period = 1; Lease_Lifetime = 5; RecoveryBackend = fs; RecoveryRoot = {directory}/state; }}\n\
+             EXPORT {{ Export_Id = 1; Path = {directory}/share; Pseudo = /share; Access_Type = RW;\n\
              Squash = No_Root_Squash; SecType = sys; Protocols = 4; FSAL {{ Name = VFS; }} }}\n"
         );
         fs::write(&settings, text).expect("its settings are written");
-        let (log, pid) = (self.folder.join("nfs.log"), self.folder.join("nfs.pid"));
+        let (log, pid) = (self.directory.join("nfs.log"), self.directory.join("nfs.pid"));
         let arguments = [Path::new("-F"), "-f".as_ref(), &settings, "-L".as_ref(), &log];
         self.start("ganesha.nfsd", &[&arguments[..], &["-p".as_ref(), &pid]].concat());
     }
 
     fn share_as_windows_does(&mut self) {
-        let (settings, folder) = (self.folder.join("smb.conf"), self.folder.display());
+        let (settings, directory) = (self.directory.join("smb.conf"), self.directory.display());
         let places = ["private dir", "lock directory", "state directory", "cache directory"];
         let places = places.iter().chain(&["pid directory", "ncalrpc dir"]);
-        let places: String = places.map(|place| format!("{place} = {folder}/state\n")).collect();
+        let places: String = places.map(|place| format!("{place} = {directory}/state\n")).collect();
         let text = format!(
-            "[global]\n{places}log file = {folder}/smb.log\n\
-             passdb backend = smbpasswd:{folder}/state/passwd\ndisable netbios = yes\nsmb ports = 445\n\
-             load printers = no\n[share]\npath = {folder}/share\nread only = no\n"
+            "[global]\n{places}log file = {directory}/smb.log\n\
+             passdb backend = smbpasswd:{directory}/state/passwd\ndisable netbios = yes\nsmb ports = 445\n\
+             load printers = no\n[share]\npath = {directory}/share\nread only = no\n"
         );
         fs::write(&settings, text).expect("its settings are written");
         let mut adding = Command::new("smbpasswd")
@@ -95,7 +95,7 @@ impl DiskStation {
     }
 
     fn announce_name(&mut self) {
-        let settings = self.folder.join("avahi.conf");
+        let settings = self.directory.join("avahi.conf");
         fs::write(&settings, "[server]\nhost-name=nas\nenable-dbus=no\nuse-ipv6=no\n").unwrap();
         let script = "mkdir -p /run/avahi-daemon && mount -t tmpfs none /run/avahi-daemon && \
                       exec avahi-daemon --no-drop-root --no-chroot -f \"$0\"";
@@ -106,14 +106,14 @@ impl DiskStation {
     /// `-x` keeps chrony from adjusting the host's clock.
     fn serve_time(&mut self) {
         let program = std::env::var("BRAMBLE_CHRONYD").expect("tests/run sets BRAMBLE_CHRONYD");
-        let pid = format!("pidfile {}/chrony.pid", self.folder.display());
+        let pid = format!("pidfile {}/chrony.pid", self.directory.display());
         let arguments =
             [&program, "-xd", "-uroot", "cmdport 0", "bindcmdaddress /", "allow", "local", &pid];
         self.start("env", &arguments.map(Path::new));
     }
 
     fn start(&mut self, program: &str, arguments: &[&Path]) {
-        let log = File::create(self.folder.join(format!("{program}.out"))).expect("a log");
+        let log = File::create(self.directory.join(format!("{program}.out"))).expect("a log");
         let server = in_namespace(&self.namespace, "TERM", program)
             .args(arguments)
             .stdin(Stdio::null())

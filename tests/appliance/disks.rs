@@ -34,7 +34,7 @@ impl Home {
         board.boot().wait_for(BOOTSTRAPPING, BOOT);
         let computer = Computer::new(&segment);
         computer.log_in(&format!("https://{}", dhcp::address(1)));
-        let archive = segment.folder().join("busybox.tar");
+        let archive = segment.directory().join("busybox.tar");
         busybox::write_image(Model::Virt, &[], &archive);
         let home = Self { board, computer, segment };
         home.expect(&format!("docker load -i {}", archive.display()), "Loaded");
@@ -102,8 +102,8 @@ impl Home {
 fn disks_are_known_by_their_uuid_and_may_be_unplugged() {
     let segment = Segment::new();
     let [photos, films] = [("photos", 100), ("films", 200)]
-        .map(|(name, size)| UsbDisk::blank(segment.folder(), name, size));
-    let (image, film) = (films.image.display().to_string(), segment.folder().join("film"));
+        .map(|(name, size)| UsbDisk::blank(segment.directory(), name, size));
+    let (image, film) = (films.image.display().to_string(), segment.directory().join("film"));
     fs::write(&film, "a film").expect("a file");
     run("mkntfs", &["--quiet", "--fast", "--force", &image]);
     run("ntfscp", &[&image, &film.display().to_string(), "Amélie.mkv"]);
@@ -142,7 +142,7 @@ fn disks_are_known_by_their_uuid_and_may_be_unplugged() {
 #[test]
 fn a_nodes_data_moves_to_a_disk_waits_for_it_and_moves_back() {
     let segment = Segment::new();
-    let ssd = UsbDisk::blank(segment.folder(), "ssd", 1000);
+    let ssd = UsbDisk::blank(segment.directory(), "ssd", 1000);
     let mut home = Home::start(segment, vec![ssd]);
     home.serve("app", "--mount src=rows,dst=/rows --mount type=bind,src=/opt/empty,dst=/empty --mount type=bind,src=/opt/app,dst=/app");
     home.run("bramble service update --quiet --restart-condition any app");
@@ -231,7 +231,7 @@ fn shares_are_tested_and_stand_behind_a_path() {
     drop(station);
     assert!(
         home.segment
-            .folder()
+            .directory()
             .join("station/share/backups")
             .read_dir()
             .expect("a directory")

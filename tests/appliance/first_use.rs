@@ -28,9 +28,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[test]
 fn three_identical_cards_become_a_cluster_that_fails_over_and_updates() {
     let segment = Segment::new();
-    let (folder, computer) = (segment.folder(), Computer::new(&segment));
-    println!("console logs and screenshots: {}", folder.display());
-    busybox::write_image(Model::Virt, &[], &folder.join("busybox.tar"));
+    let (directory, computer) = (segment.directory(), Computer::new(&segment));
+    println!("console logs and screenshots: {}", directory.display());
+    busybox::write_image(Model::Virt, &[], &directory.join("busybox.tar"));
     let image = given("BRAMBLE_RELEASED_IMAGE");
     let mut boards = [1, 2, 3].map(|number| {
         let mut board = flash(&segment, number, &image, Settings::default());
@@ -38,10 +38,10 @@ fn three_identical_cards_become_a_cluster_that_fails_over_and_updates() {
         board.set_clock("1970-01-01");
         board
     });
-    let mut command = computer.command("python3", &["-uB", SCRIPT, &folder.display().to_string()]);
+    let mut command = computer.command("python3", &["-uB", SCRIPT, &directory.display().to_string()]);
     let mut browser = command.spawn().expect("nsenter starts");
     while browser.try_wait().expect("a child process").is_none() {
-        supply_power(folder, &mut boards);
+        supply_power(directory, &mut boards);
     }
     let status = browser.wait().expect("a child process");
     let hold = Duration::from_secs(figures::length("BRAMBLE_FIRST_USE_HOLD", 0));
@@ -49,7 +49,7 @@ fn three_identical_cards_become_a_cluster_that_fails_over_and_updates() {
         println!("the boards stay up; to resume, append the name of a step to: {command:?}");
         let began = Instant::now();
         while began.elapsed() < hold {
-            supply_power(folder, &mut boards);
+            supply_power(directory, &mut boards);
         }
     }
     assert!(status.success(), "a step in the browser failed");
@@ -86,9 +86,9 @@ fn flash(segment: &Segment, number: u8, image: &Path, settings: Settings) -> Mac
     board
 }
 
-fn supply_power(folder: &Path, boards: &mut [Machine]) {
+fn supply_power(directory: &Path, boards: &mut [Machine]) {
     for (board, number) in boards.iter_mut().zip(1..) {
-        if !folder.join(format!("board{number}.on")).exists() {
+        if !directory.join(format!("board{number}.on")).exists() {
             board.cut_power();
         } else if !board.has_power() {
             board.start();

@@ -37,7 +37,7 @@ fn a_lan_client_discovers_the_cluster_signs_in_and_uses_it() {
         let nodes = both(&docker(&["node", "ls", "--format", "{{.Status}}"]));
         nodes.lines().filter(|status| *status == "Ready").count() == 3
     });
-    let image = computer.folder.join("busybox.tar");
+    let image = computer.directory.join("busybox.tar");
     busybox::write_image(Model::Virt, &[], &image);
     let image = image.to_str().expect("a path");
     // Emulated nodes may change leader during the request.

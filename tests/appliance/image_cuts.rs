@@ -134,7 +134,7 @@ impl User {
             .file("/data", FileContent::Copy(data.clone()), 0o644)
             .file("/sum", FileContent::Bytes(sum.into_bytes()), 0o644)
             .command(["/busybox", "md5sum", "-c", "/sum"]);
-        let archive = self.computer.folder.join(format!("{name}.tar"));
+        let archive = self.computer.directory.join(format!("{name}.tar"));
         let file = BufWriter::new(File::create(&archive).expect("a file"));
         let full = format!("{name}:1").parse().expect("a name");
         image.write_archive(&full, file).expect("the archive is written");
@@ -143,7 +143,7 @@ impl User {
     }
 
     fn random(&self, name: &str) -> PathBuf {
-        let path = self.computer.folder.join(format!("{name}.data"));
+        let path = self.computer.directory.join(format!("{name}.data"));
         let mut random = File::open("/dev/urandom").expect("it exists").take(BYTES);
         let mut file = File::create(&path).expect("a file");
         std::io::copy(&mut random, &mut file).expect("there is space");
@@ -162,7 +162,7 @@ impl User {
                 self.computer.run("timeout", &[&limit[..], &pull].concat())
             }
             Way::Push => {
-                let certificates = self.computer.folder.join("registry");
+                let certificates = self.computer.directory.join("registry");
                 let from = format!("oci-archive:{}", archive.display());
                 let to = format!("docker://{}:7500/{name}:1", self.board);
                 let push = ["skopeo", "--insecure-policy", "copy", "--dest-cert-dir"];
@@ -170,17 +170,17 @@ impl User {
                 self.computer.run("timeout", &[&limit[..], &push, &rest].concat())
             }
             Way::Build => {
-                let folder = self.computer.folder.join(name);
-                fs::create_dir_all(&folder).expect("a directory");
-                if !folder.join("data").exists() {
-                    fs::rename(self.random(name), folder.join("data")).expect("a file");
+                let directory = self.computer.directory.join(name);
+                fs::create_dir_all(&directory).expect("a directory");
+                if !directory.join("data").exists() {
+                    fs::rename(self.random(name), directory.join("data")).expect("a file");
                     let steps = "COPY data /data\nRUN [\"/busybox\", \"sh\", \"-c\", \
                                  \"/busybox md5sum /data > /sum\"]\n";
                     let dockerfile = format!("FROM {REGISTRY}/base:1\n{steps}");
-                    fs::write(folder.join("Dockerfile"), dockerfile).expect("a file");
+                    fs::write(directory.join("Dockerfile"), dockerfile).expect("a file");
                 }
                 let build = ["env", "DOCKER_BUILDKIT=0", "docker", "-H", &host, "build", "-t"];
-                let rest = [name, text(&folder)];
+                let rest = [name, text(&directory)];
                 self.computer.run("timeout", &[&limit[..], &build, &rest].concat())
             }
         }
@@ -196,15 +196,15 @@ impl User {
     fn check(&self, image: &str) {
         let ran = self.insist(&["run", "--rm", "--network", "none", image]);
         assert!(ran.contains("/data: OK"), "{image}: {ran}");
-        let folder = self.computer.folder.join("saved");
-        fs::create_dir_all(&folder).expect("a directory");
-        let archive = folder.join("image.tar");
+        let directory = self.computer.directory.join("saved");
+        fs::create_dir_all(&directory).expect("a directory");
+        let archive = directory.join("image.tar");
         self.insist(&["save", "--output", text(&archive), image]);
-        run("tar", &["-xf", text(&archive), "-C", text(&folder)]);
+        run("tar", &["-xf", text(&archive), "-C", text(&directory)]);
         let sums = "cd \"$0\"/blobs/sha256 && for blob in *; do echo \"$blob  $blob\"; done | sha256sum --check --quiet";
-        let checked = try_run("sh", &["-c", sums, text(&folder)]);
+        let checked = try_run("sh", &["-c", sums, text(&directory)]);
         assert!(checked.status.success(), "{image}: {}", both(&checked));
-        fs::remove_dir_all(folder).expect("it was written");
+        fs::remove_dir_all(directory).expect("it was written");
     }
 }
 
@@ -216,7 +216,7 @@ struct Registry {
 
 impl Registry {
     fn start(segment: &Segment) -> Self {
-        let config = registry::configure(segment.folder(), REGISTRY, "");
+        let config = registry::configure(segment.directory(), REGISTRY, "");
         let mut server = in_namespace(segment.namespace(), "KILL", "docker-registry");
         server.arg("serve").arg(&config).stdin(Stdio::null());
         let server = server.stdout(Stdio::null()).stderr(Stdio::null()).spawn();

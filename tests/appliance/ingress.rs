@@ -23,7 +23,7 @@ fn a_route_and_the_dashboard_share_the_web_ports_of_an_appliance() {
         let output = computer.run(program, &[&["-H", &host], arguments].concat());
         assert!(output.status.success(), "{arguments:?}: {}", both(&output));
     };
-    let [application, proxy] = ["app.tar", "caddy.tar"].map(|name| computer.folder.join(name));
+    let [application, proxy] = ["app.tar", "caddy.tar"].map(|name| computer.directory.join(name));
     busybox::write_image(Model::Pc, &[], &application);
     caddy_image::write(&proxy);
     computer.wait("the credentials are accepted", || {

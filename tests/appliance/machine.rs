@@ -146,7 +146,7 @@ impl Default for Settings {
 pub struct Machine {
     number: u8,
     namespace: String,
-    folder: PathBuf,
+    directory: PathBuf,
     cable: String,
     card: Card,
     firmware: FakeFirmware,
@@ -180,7 +180,7 @@ impl Machine {
     /// As [`Self::new`], with custom settings.
     pub fn with(segment: &Segment, number: u8, settings: Settings) -> Self {
         let image = settings.image.clone().unwrap_or_else(|| settings.model.image());
-        let path = segment.folder().join(format!("board{number}.img"));
+        let path = segment.directory().join(format!("board{number}.img"));
         let card = Card::copy(&image, &path, settings.card_bytes);
         card.configure(&format!("[cluster]\nkey = \"{}\"\n", segment.key()));
         let firmware = settings.model.firmware(&card);
@@ -188,7 +188,7 @@ impl Machine {
         Self {
             number,
             namespace: segment.namespace().to_owned(),
-            folder: segment.folder().to_owned(),
+            directory: segment.directory().to_owned(),
             cable: segment.lay_tap(number),
             card,
             firmware,
@@ -213,7 +213,7 @@ impl Machine {
     /// The Unix time in the RTC of a running [`Model::Virt`].
     pub fn read_clock(&mut self) -> u32 {
         const PL031_DATA_REGISTER: u32 = 0x0901_0000;
-        let file = tempfile::NamedTempFile::new_in(&self.folder).expect("a file");
+        let file = tempfile::NamedTempFile::new_in(&self.directory).expect("a file");
         let request = json!({"val": PL031_DATA_REGISTER, "size": 4, "filename": file.path()});
         self.running.as_mut().expect("the machine has power").qmp.execute("pmemsave", &request);
         let read = || <[u8; 4]>::try_from(std::fs::read(file.path()).ok()?).ok();
@@ -235,9 +235,9 @@ impl Machine {
     pub fn start(&mut self) -> Console {
         assert!(self.running.is_none(), "board{} has power already", self.number);
         let name = format!("board{}", self.number);
-        let folder = self.slot_folder();
-        let boot = self.firmware.boot(self.reset, &folder).expect("the card boots");
-        let socket = self.folder.join(format!("{name}.qmp"));
+        let directory = self.slot_directory();
+        let boot = self.firmware.boot(self.reset, &directory).expect("the card boots");
+        let socket = self.directory.join(format!("{name}.qmp"));
         // Connecting to the previous run's stale socket would fail.
         let _ = std::fs::remove_file(&socket);
         let mut command = in_namespace(&self.namespace, "KILL", &self.settings.model.program());
@@ -252,7 +252,7 @@ impl Machine {
             .arg("-append")
             .arg(format!("{} {FOR_EMULATION} {}", boot.cmdline, self.settings.words));
         if let Some(name) = self.settings.model.device_tree() {
-            let tree = folder.join(name);
+            let tree = directory.join(name);
             self.card.extract(boot.slot.partition(), name, &tree);
             if self.settings.model == Model::Pi4 {
                 crate::raspi4b_tree::adapt(&tree);
@@ -274,7 +274,7 @@ impl Machine {
         let log = std::fs::File::options()
             .create(true)
             .append(true)
-            .open(self.folder.join(format!("{name}.qemu")))
+            .open(self.directory.join(format!("{name}.qemu")))
             .expect("a log");
         let mut qemu = command
             .stdin(Stdio::null())
@@ -283,7 +283,7 @@ impl Machine {
             .spawn()
             .expect("nsenter is installed");
         let output = qemu.stdout.take().expect("its output is a pipe");
-        let console = Console::read(&name, output, &self.folder.join(format!("{name}.console")));
+        let console = Console::read(&name, output, &self.directory.join(format!("{name}.console")));
         self.running = Some(Running { qemu, qmp: Qmp::connect(&socket), drives });
         self.last_console = Some(console.clone());
         console
@@ -384,13 +384,13 @@ impl Machine {
     }
 
     fn card_socket(&self) -> PathBuf {
-        self.folder.join(format!("board{}.nbd", self.number))
+        self.directory.join(format!("board{}.nbd", self.number))
     }
 
-    fn slot_folder(&self) -> PathBuf {
-        let folder = self.folder.join(format!("slot{}", self.number));
-        std::fs::create_dir_all(&folder).expect("a directory");
-        folder
+    fn slot_directory(&self) -> PathBuf {
+        let directory = self.directory.join(format!("slot{}", self.number));
+        std::fs::create_dir_all(&directory).expect("a directory");
+        directory
     }
 
     fn devices(&self) -> Vec<String> {
@@ -438,13 +438,13 @@ impl Drop for Machine {
     fn drop(&mut self) {
         self.cut_power();
         if std::thread::panicking() {
-            eprintln!("{}{}", self.story(), qemu_said(&self.folder, self.number));
+            eprintln!("{}{}", self.story(), qemu_said(&self.directory, self.number));
         }
     }
 }
 
-fn qemu_said(folder: &Path, number: u8) -> String {
-    let said = std::fs::read_to_string(folder.join(format!("board{number}.qemu")));
+fn qemu_said(directory: &Path, number: u8) -> String {
+    let said = std::fs::read_to_string(directory.join(format!("board{number}.qemu")));
     said.ok()
         .filter(|said| !said.is_empty())
         .map(|said| format!("QEMU: {said}"))

@@ -51,9 +51,9 @@ fn answers(computer: &Computer, ask: Question, server: SocketAddr) -> BTreeSet<S
     asking.join().expect("the request was sent")
 }
 
-fn load_server(observer: &Observer, folder: &Path) {
+fn load_server(observer: &Observer, directory: &Path) {
     let (source, program) =
-        (concat!(env!("CARGO_MANIFEST_DIR"), "/appliance/mesh/who.rs"), folder.join("who"));
+        (concat!(env!("CARGO_MANIFEST_DIR"), "/appliance/mesh/who.rs"), directory.join("who"));
     let options = [
         "--edition=2024",
         "--target=aarch64-unknown-linux-musl",
@@ -82,7 +82,7 @@ fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
     let segment = Segment::new();
     let _boards = boot_together(&segment, 3);
     let (observer, computer) = (Observer::join(&segment, 3), Computer::new(&segment));
-    load_server(&observer, segment.folder());
+    load_server(&observer, segment.directory());
     let docker = |line: &str| observer.insist(&line.split(' ').collect::<Vec<_>>());
     let serve = |options: &str, line: &str| {
         let create =

@@ -35,7 +35,7 @@ const ENDING: Duration = Duration::from_secs(30);
 /// a DHCP lease.
 pub struct Observer {
     namespace: String,
-    folder: PathBuf,
+    directory: PathBuf,
     supervisor: Child,
     /// The PID of the running client.
     client: Mutex<Option<u32>>,
@@ -56,33 +56,33 @@ impl Observer {
     /// Starts a fresh node and waits for its API. It is not a member yet.
     pub fn start(segment: &Segment) -> Self {
         let namespace = format!("{}-{NAME}", segment.namespace());
-        let folder = segment.folder().join(NAME);
+        let directory = segment.directory().join(NAME);
         // An earlier observer's state may belong to a cluster that no longer exists.
-        let _ = fs::remove_dir_all(&folder);
-        fs::create_dir_all(&folder).expect("a directory");
+        let _ = fs::remove_dir_all(&directory);
+        fs::create_dir_all(&directory).expect("a directory");
         run("ip", &["netns", "add", &namespace]);
         segment.lay_cable(&namespace, &["10.77.0.2/24", "169.254.77.2/16"]);
         let settings = format!(
             "[board]\nhostname = \"{NAME}\"\ninterfaces = [\"eth0\"]\n[cluster]\nkey = \"{}\"\n",
             segment.key()
         );
-        fs::write(folder.join("bramble.toml"), settings).expect("its settings are written");
-        let log = File::create(folder.join("log")).expect("a log");
+        fs::write(directory.join("bramble.toml"), settings).expect("its settings are written");
+        let log = File::create(directory.join("log")).expect("a log");
         let supervisor = in_namespace(&namespace, "TERM", text(&given("BRAMBLE_BINARY")))
             .arg("daemon")
             .arg("--config")
-            .arg(folder.join("bramble.toml"))
+            .arg(directory.join("bramble.toml"))
             .arg("--data-dir")
-            .arg(folder.join("data"))
+            .arg(directory.join("data"))
             .arg("--run-dir")
-            .arg(folder.join("run"))
+            .arg(directory.join("run"))
             .args(["--cgroup", &format!("/{namespace}")])
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a log"))
             .stderr(log)
             .spawn()
             .expect("nsenter is installed");
-        let observer = Self { namespace, folder, supervisor, client: Mutex::default() };
+        let observer = Self { namespace, directory, supervisor, client: Mutex::default() };
         observer.wait("the observer's API responds", || observer.get("/_ping").is_some());
         observer
     }
@@ -135,7 +135,7 @@ impl Observer {
 
     /// Loads busybox into the cluster, with further programs in its root directory.
     pub fn load_busybox_with(&self, model: Model, programs: &[&Path]) {
-        let archive = self.folder.join("busybox.tar");
+        let archive = self.directory.join("busybox.tar");
         busybox::write_image(model, programs, &archive);
         self.insist(&["load", "--quiet", "-i", text(&archive)]);
     }
@@ -284,7 +284,7 @@ impl Observer {
 
     /// Its log and cluster view, for failure messages.
     pub fn story(&self) -> String {
-        let log = fs::read_to_string(self.folder.join("log")).unwrap_or_default();
+        let log = fs::read_to_string(self.directory.join("log")).unwrap_or_default();
         let skipped = log.lines().count().saturating_sub(25);
         let tail: Vec<&str> = log.lines().skip(skipped).collect();
         let services = both(&self.try_docker(&["service", "ls"]));
@@ -310,7 +310,7 @@ impl Observer {
     }
 
     fn socket(&self) -> PathBuf {
-        self.folder.join("run/bramble.sock")
+        self.directory.join("run/bramble.sock")
     }
 }
 

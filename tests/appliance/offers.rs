@@ -17,8 +17,8 @@ use crate::{
 #[test]
 fn an_offered_os_update_is_installed_unless_its_signature_is_untrusted() {
     let segment = Segment::new();
-    let (folder, mut board) = (segment.folder(), Machine::new(&segment, 1));
-    let publish = |key| good_with(&folder.join("new.bup"), &key, |header| header.version.major = 9);
+    let (directory, mut board) = (segment.directory(), Machine::new(&segment, 1));
+    let publish = |key| good_with(&directory.join("new.bup"), &key, |header| header.version.major = 9);
     publish(strangers_key());
     let mqtt = "url = 'mqtt://10.77.0.2'\ncommands = true\nupdates = 'http://10.77.0.2/new.bup'";
     board.card().configure(&format!("[cluster]\nkey = '{}'\n[mqtt]\n{mqtt}\n", segment.key()));
@@ -26,11 +26,11 @@ fn an_offered_os_update_is_installed_unless_its_signature_is_untrusted() {
     let observer = Observer::join(&segment, 1);
     let beside =
         |program| in_namespace(&format!("{}-{NAME}", segment.namespace()), "KILL", program);
-    fs::write(folder.join("broker"), "listener 1883\nallow_anonymous true\nuser root\n")
+    fs::write(directory.join("broker"), "listener 1883\nallow_anonymous true\nuser root\n")
         .expect("a file");
     let servers =
         [("mosquitto", ["-c", "broker"]), ("busybox", ["httpd", "-f"])].map(|(program, words)| {
-            beside(program).args(words).current_dir(folder).spawn().expect(program)
+            beside(program).args(words).current_dir(directory).spawn().expect(program)
         });
     let client =
         |program, words: &[&str]| both(&beside(program).args(words).output().expect(program));

@@ -28,9 +28,9 @@ fn the_previous_release_updates_with_the_tryboot_flag() {
 
 #[test]
 fn the_raspberry_pi_image_has_the_slots_of_the_previous_release() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let old = Card::copy(&given("BRAMBLE_PREVIOUS_IMAGE"), &folder.path().join("old"), None);
-    let new = Card::copy(&Model::Pi3.image(), &folder.path().join("new"), None);
+    let directory = tempfile::tempdir().expect("a directory");
+    let old = Card::copy(&given("BRAMBLE_PREVIOUS_IMAGE"), &directory.path().join("old"), None);
+    let new = Card::copy(&Model::Pi3.image(), &directory.path().join("new"), None);
     for partition in 1..=3 {
         assert_eq!(old.extent(partition), new.extent(partition));
     }

@@ -31,7 +31,7 @@ fn a_secret_is_not_in_plain_text_on_the_card_of_the_node_that_uses_it() {
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();
     let secret = random_hex(24);
-    let file = segment.folder().join("secret");
+    let file = segment.directory().join("secret");
     fs::write(&file, &secret).expect("a file");
     observer.insist(&["secret", "create", "key", file.to_str().expect("a path")]);
     let line = format!("test $(wc -c < /run/secrets/key) = {} && exec sleep 100000", secret.len());

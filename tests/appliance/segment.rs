@@ -16,14 +16,14 @@ pub const BRIDGE: &str = "segment";
 const PREFIX: &str = "bramble-appliance";
 
 /// A short path, for Unix sockets, on a real disk, for the images.
-const FOLDERS: &str = "/var/tmp";
+const DIRECTORIES: &str = "/var/tmp";
 
 static COUNTER: AtomicU32 = AtomicU32::new(0);
 
 /// A segment, removed when the test ends. Machines and observers on it must be dropped before it.
 pub struct Segment {
     namespace: String,
-    folder: PathBuf,
+    directory: PathBuf,
     key: String,
     dhcp: Option<Dhcp>,
 }
@@ -35,9 +35,9 @@ impl Segment {
         remove_what_killed_tests_left();
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         let namespace = format!("{PREFIX}-{}-{number}", std::process::id());
-        let folder = Path::new(FOLDERS).join(&namespace);
-        fs::create_dir_all(&folder).expect("a directory for the machines' disks");
-        let segment = Self { namespace, folder, key: random_hex(32), dhcp: None };
+        let directory = Path::new(DIRECTORIES).join(&namespace);
+        fs::create_dir_all(&directory).expect("a directory for the machines' disks");
+        let segment = Self { namespace, directory, key: random_hex(32), dhcp: None };
         run("ip", &["netns", "add", &segment.namespace]);
         segment.ip(&["link", "set", "lo", "up"]);
         // Without a querier, a bridge with IGMP snooping drops multicast, including mDNS.
@@ -50,7 +50,7 @@ impl Segment {
     /// A segment with a DHCP server.
     pub fn new() -> Self {
         let mut segment = Self::without_dhcp();
-        segment.dhcp = Some(Dhcp::start(&segment.namespace, &segment.folder));
+        segment.dhcp = Some(Dhcp::start(&segment.namespace, &segment.directory));
         segment
     }
 
@@ -65,8 +65,8 @@ impl Segment {
     }
 
     /// The directory for this test's disk images.
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// The key of the test's cluster.
@@ -134,11 +134,11 @@ impl Drop for Segment {
         self.dhcp = None;
         let removed = try_run("ip", &["netns", "delete", &self.namespace]);
         if std::thread::panicking() {
-            eprintln!("consoles and logs are kept in {}", self.folder.display());
-            forget_disks(&self.folder);
+            eprintln!("consoles and logs are kept in {}", self.directory.display());
+            forget_disks(&self.directory);
         } else {
             assert!(removed.status.success(), "the segment's namespace is left behind");
-            fs::remove_dir_all(&self.folder).expect("the test's directory is removed");
+            fs::remove_dir_all(&self.directory).expect("the test's directory is removed");
         }
     }
 }
@@ -154,21 +154,21 @@ fn remove_what_killed_tests_left() {
         // Another test may do the same at this moment.
         let _ = try_run("ip", &["netns", "delete", &namespace]);
     }
-    let folders = Path::new(FOLDERS);
-    for folder in names_in(folders).filter(|name| is_dead(name)) {
-        forget_disks(&folders.join(folder));
+    let directories = Path::new(DIRECTORIES);
+    for directory in names_in(directories).filter(|name| is_dead(name)) {
+        forget_disks(&directories.join(directory));
     }
 }
 
 /// Deletes the large disk images and keeps the logs for debugging.
-fn forget_disks(folder: &Path) {
-    for name in names_in(folder).filter(|name| name.ends_with(".img")) {
-        let _ = fs::remove_file(folder.join(name));
+fn forget_disks(directory: &Path) {
+    for name in names_in(directory).filter(|name| name.ends_with(".img")) {
+        let _ = fs::remove_file(directory.join(name));
     }
 }
 
-fn names_in(folder: &Path) -> impl Iterator<Item = String> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+fn names_in(directory: &Path) -> impl Iterator<Item = String> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().into_string().ok())
 }
 

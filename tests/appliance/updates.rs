@@ -60,7 +60,7 @@ impl Bench {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.segment.folder().join(name)
+        self.segment.directory().join(name)
     }
 
     /// Runs `bramble os update` to completion.

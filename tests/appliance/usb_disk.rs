@@ -17,9 +17,9 @@ pub struct UsbDisk {
 }
 
 impl UsbDisk {
-    /// A blank disk in `folder`. Its `name` is made of letters and digits.
-    pub fn blank(folder: &Path, name: &str, mebibytes: u64) -> Self {
-        let image = folder.join(name);
+    /// A blank disk in `directory`. Its `name` is made of letters and digits.
+    pub fn blank(directory: &Path, name: &str, mebibytes: u64) -> Self {
+        let image = directory.join(name);
         File::create(&image).and_then(|file| file.set_len(mebibytes << 20)).expect("a disk image");
         Self { image, is_plugged: true }
     }

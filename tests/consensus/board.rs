@@ -32,7 +32,7 @@ pub fn node(number: usize) -> NodeId {
 /// Several nodes, some of them running.
 pub struct Boards {
     pub fabric: Fabric,
-    folder: TempDir,
+    directory: TempDir,
     running: Vec<Option<Board>>,
 }
 
@@ -54,9 +54,9 @@ impl Drop for Board {
 impl Boards {
     /// Starts `count` nodes that are not in a cluster.
     pub fn started(count: usize) -> Self {
-        let folder = TempDir::new().expect("a directory");
+        let directory = TempDir::new().expect("a directory");
         let running = (0..count).map(|_| None).collect();
-        let mut boards = Self { fabric: Fabric::default(), folder, running };
+        let mut boards = Self { fabric: Fabric::default(), directory, running };
         for number in 0..count {
             boards.start(number);
         }
@@ -73,8 +73,8 @@ impl Boards {
     }
 
     /// The directory of a node's log.
-    pub fn folder(&self, number: usize) -> PathBuf {
-        self.folder.path().join(number.to_string())
+    pub fn directory(&self, number: usize) -> PathBuf {
+        self.directory.path().join(number.to_string())
     }
 
     /// Starts a node or returns the error.
@@ -87,7 +87,7 @@ impl Boards {
         let managers: Vec<NodeId> = (0..self.running.len()).map(node).collect();
         let consensus = runtime.block_on(Consensus::start(ConsensusConfig {
             node: node(number),
-            folder: self.folder(number),
+            directory: self.directory(number),
             key: DiskKey::derive(&number.to_le_bytes()),
             dial: self.fabric.dial(node(number)),
             trusts: Arc::new(|_| true),

@@ -10,7 +10,7 @@ use crate::board::{Boards, bootstrap_command, missing, wait_until};
 fn a_bootstrap_node_leads_commits_and_recovers_its_state() {
     let mut boards = Boards::started(1);
     assert!(boards.consensus(0).is_dormant());
-    assert!(!boards.folder(0).exists(), "a dormant node has nothing on its disk");
+    assert!(!boards.directory(0).exists(), "a dormant node has nothing on its disk");
     boards.bootstrap(0);
     let began = Instant::now();
     for service in 0..100 {
@@ -58,7 +58,7 @@ fn a_node_that_leaves_erases_its_state() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(boards.consensus(0).leave()).expect("it leaves");
     assert!(boards.consensus(0).is_dormant());
-    assert!(!boards.folder(0).exists());
+    assert!(!boards.directory(0).exists());
     assert!(boards.state(0).cluster().is_none());
     boards.bootstrap(0);
     assert_eq!(missing(&boards.state(0), [1]).len(), 1);
@@ -72,7 +72,7 @@ fn corruption_before_the_tail_stops_the_node_and_a_torn_tail_does_not() {
         boards.create(0, service);
     }
     boards.kill(0);
-    let path = boards.folder(0).join("log/0000000000000001.log");
+    let path = boards.directory(0).join("log/0000000000000001.log");
     let sound = std::fs::read(&path).expect("the log");
     let end = sound.iter().rposition(|byte| *byte != 0).expect("not empty");
 

@@ -10,9 +10,9 @@ use std::{
 use crate::board::Boards;
 
 /// Every file below a directory, with its contents and modification time.
-fn files(folder: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
+fn files(directory: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
     let mut found = BTreeMap::new();
-    for entry in fs::read_dir(folder).expect("a directory") {
+    for entry in fs::read_dir(directory).expect("a directory") {
         let path = entry.expect("an entry").path();
         if path.is_dir() {
             found.extend(files(&path));
@@ -30,10 +30,10 @@ fn an_idle_cluster_writes_nothing() {
     let leader = boards.await_leader();
     boards.create(leader, 1);
     boards.await_agreement(0..3);
-    let before: Vec<_> = (0..3).map(|board| files(&boards.folder(board))).collect();
+    let before: Vec<_> = (0..3).map(|board| files(&boards.directory(board))).collect();
     std::thread::sleep(Duration::from_secs(5));
     for (board, before) in before.into_iter().enumerate() {
-        assert!(files(&boards.folder(board)) == before, "node {board} wrote");
+        assert!(files(&boards.directory(board)) == before, "node {board} wrote");
     }
     assert_eq!(boards.leader(), Some(leader), "the leader is unchanged");
 }

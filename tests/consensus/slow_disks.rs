@@ -25,7 +25,7 @@ fn cluster() -> (Boards, usize, [usize; 2]) {
 }
 
 fn slow_down(boards: &Boards, count: usize, delay: Duration) -> Vec<SlowDisk> {
-    (0..count).map(|board| SlowDisk::new(&boards.folder(board), delay)).collect()
+    (0..count).map(|board| SlowDisk::new(&boards.directory(board), delay)).collect()
 }
 
 fn throughout(duration: Duration, check: impl Fn()) {
@@ -47,7 +47,7 @@ fn a_write_waits_for_stalled_followers_and_does_not_disturb_the_leader() {
     let term = boards.leadership(leader).term;
     thread::scope(|scope| {
         let boards = &boards;
-        let [first, _second] = followers.map(|it| SlowDisk::stalled(&boards.folder(it)));
+        let [first, _second] = followers.map(|it| SlowDisk::stalled(&boards.directory(it)));
         let writes = [(leader, 1), (followers[1], 2)]
             .map(|(through, service)| scope.spawn(move || boards.create(through, service)));
         wait_until("a follower flushes", || first.is_flushing());
@@ -106,7 +106,7 @@ fn five_managers_with_disks_of_different_speeds_elect_a_leader() {
     let leader = boards.await_leader();
     boards.kill(leader);
     let _disks = [(1, 0), (2, 0), (3, 1_000), (4, 2_000)].map(|(offset, delay)| {
-        SlowDisk::new(&boards.folder((leader + offset) % 5), Duration::from_millis(delay))
+        SlowDisk::new(&boards.directory((leader + offset) % 5), Duration::from_millis(delay))
     });
     boards.create(boards.await_leader(), 1);
 }
@@ -120,7 +120,7 @@ fn a_vote_counts_only_after_it_is_flushed() {
     boards.kill(leader);
     boards.fabric.cut(node(slow));
     boards.start(slow);
-    let disk = SlowDisk::stalled(&boards.folder(slow));
+    let disk = SlowDisk::stalled(&boards.directory(slow));
     boards.fabric.heal(node(slow));
     wait_until("the vote is being flushed", || disk.is_flushing());
     wait_until("the loss is noticed", || boards.leadership(fast).leader != Some(node(leader)));
@@ -134,7 +134,7 @@ fn a_vote_counts_only_after_it_is_flushed() {
 fn a_stalled_snapshot_does_not_disturb_the_leader() {
     let (mut boards, leader, [follower, late]) = cluster();
     boards.kill(late);
-    let saving = SlowDisk::stalled(&boards.folder(follower).join("snapshot"));
+    let saving = SlowDisk::stalled(&boards.directory(follower).join("snapshot"));
     write_much(&boards, leader);
     wait_until("the follower saves a snapshot", || saving.is_flushing());
     boards.create(follower, 1);
@@ -142,7 +142,7 @@ fn a_stalled_snapshot_does_not_disturb_the_leader() {
 
     let leader = boards.await_leader();
     let term = boards.leadership(leader).term;
-    let installing = SlowDisk::stalled(&boards.folder(late).join("snapshot"));
+    let installing = SlowDisk::stalled(&boards.directory(late).join("snapshot"));
     boards.start(late);
     wait_until("the late node installs a snapshot", || installing.is_flushing());
     // The quorum now depends on the node that is installing.

@@ -22,7 +22,7 @@ pub(crate) fn write_much(boards: &Boards, through: usize) {
             outcomes.expect("it is committed").pop().expect("an outcome").expect("it is applied");
         }
     }
-    let path = boards.folder(through).join("snapshot/snapshot");
+    let path = boards.directory(through).join("snapshot/snapshot");
     wait_until("there is a snapshot", || path.exists());
 }
 
@@ -38,7 +38,7 @@ fn a_new_member_gets_the_snapshot_and_the_rest_of_the_log() {
     boards.change_voters(0, 0..2).expect("the voters changed");
     let state = boards.await_agreement(0..2);
     assert!(missing(&state, 0..301).is_empty());
-    assert!(boards.folder(1).join("snapshot/snapshot").exists(), "a snapshot was installed");
+    assert!(boards.directory(1).join("snapshot/snapshot").exists(), "a snapshot was installed");
     // Both nodes can restart from their stored state.
     boards.create(1, 301);
     for board in 0..2 {
@@ -72,7 +72,7 @@ fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
     write_much(&boards, 0);
     boards.change_voters(0, 0..2).expect("the voters changed");
     boards.await_agreement(0..2);
-    let snapshot = std::fs::metadata(boards.folder(1).join("snapshot/snapshot"));
+    let snapshot = std::fs::metadata(boards.directory(1).join("snapshot/snapshot"));
     assert!(snapshot.expect("a snapshot was installed").len() > 6_000_000);
     assert_eq!(boards.state(1).secrets_and_configs(), boards.state(0).secrets_and_configs());
 }
@@ -83,7 +83,7 @@ fn a_corrupt_snapshot_stops_the_node() {
     boards.bootstrap(0);
     write_much(&boards, 0);
     boards.kill(0);
-    let path = boards.folder(0).join("snapshot/snapshot");
+    let path = boards.directory(0).join("snapshot/snapshot");
     let mut bytes = std::fs::read(&path).expect("the snapshot");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
@@ -98,7 +98,7 @@ fn a_missing_snapshot_is_corruption_rather_than_a_transient_error() {
     boards.bootstrap(0);
     write_much(&boards, 0);
     boards.shut_down(0);
-    std::fs::remove_dir_all(boards.folder(0).join("snapshot")).expect("removed");
+    std::fs::remove_dir_all(boards.directory(0).join("snapshot")).expect("removed");
     let refused = boards.try_start(0).expect_err("the log cannot replace the snapshot");
     assert!(refused.is_damage(), "{refused}");
 }

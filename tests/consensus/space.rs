@@ -17,32 +17,32 @@ struct Disk(PathBuf);
 
 impl Disk {
     /// A small tmpfs.
-    fn small(folder: &Path) -> Self {
-        Self::mount(folder, &["-t", "tmpfs", "-o", "size=24m", "tmpfs"])
+    fn small(directory: &Path) -> Self {
+        Self::mount(directory, &["-t", "tmpfs", "-o", "size=24m", "tmpfs"])
     }
 
     /// A file-backed ext4 file system with 4 KiB blocks, as on an SD card.
-    fn ext4(folder: &Path, file: &Path) -> Self {
+    fn ext4(directory: &Path, file: &Path) -> Self {
         let empty = fs::File::create(file).expect("a file");
         empty.set_len(300 * 1024 * 1024).expect("a large one");
         let made = Command::new("mkfs.ext4").args(["-q", "-b", "4096"]).arg(file).status();
         assert!(made.is_ok_and(|made| made.success()), "this test needs mkfs.ext4");
-        Self::mount(folder, &["-o", "loop,noatime", file.to_str().expect("a name")])
+        Self::mount(directory, &["-o", "loop,noatime", file.to_str().expect("a name")])
     }
 
-    fn mount(folder: &Path, arguments: &[&str]) -> Self {
-        fs::create_dir_all(folder).expect("a mount point");
-        let mounted = Command::new("mount").args(arguments).arg(folder).status();
+    fn mount(directory: &Path, arguments: &[&str]) -> Self {
+        fs::create_dir_all(directory).expect("a mount point");
+        let mounted = Command::new("mount").args(arguments).arg(directory).status();
         let is_mounted = mounted.expect("there is a `mount` command").success();
         assert!(is_mounted, "this test mounts a file system, so run it as root");
-        Self(folder.to_owned())
+        Self(directory.to_owned())
     }
 
     /// The number of bytes written to its block device.
     fn written(&self) -> u64 {
         let mounts = fs::read_to_string("/proc/self/mounts").expect("the mounts");
-        let folder = self.0.to_str().expect("a name");
-        let line = mounts.lines().find(|line| line.split(' ').nth(1) == Some(folder));
+        let directory = self.0.to_str().expect("a name");
+        let line = mounts.lines().find(|line| line.split(' ').nth(1) == Some(directory));
         let device = line.and_then(|line| line.split(' ').next()).expect("it is mounted");
         let name = Path::new(device).file_name().expect("a device").to_str().expect("a name");
         let counts = fs::read_to_string(format!("/sys/block/{name}/stat")).expect("its statistics");
@@ -58,8 +58,8 @@ impl Drop for Disk {
 }
 
 /// Fills the disk and returns the filler file.
-fn fill(folder: &Path) -> PathBuf {
-    let filler = folder.join("rest");
+fn fill(directory: &Path) -> PathBuf {
+    let filler = directory.join("rest");
     fs::write(&filler, vec![7; 64 * 1024 * 1024]).expect_err("the disk is full");
     filler
 }
@@ -67,11 +67,11 @@ fn fill(folder: &Path) -> PathBuf {
 #[test]
 fn a_full_disk_rejects_writes_with_a_clear_error_until_space_is_freed() {
     let mut boards = Boards::started(1);
-    let folder = boards.folder(0);
-    let _disk = Disk::small(&folder);
+    let directory = boards.directory(0);
+    let _disk = Disk::small(&directory);
     boards.bootstrap(0);
     boards.create(0, 1);
-    let filler = folder.join("filler");
+    let filler = directory.join("filler");
     fs::write(&filler, vec![7; 10 * 1024 * 1024]).expect("space is allocated");
     // Free space is cached for a second.
     let full = ProposeError::DiskFull { node: node(0) };
@@ -80,7 +80,7 @@ fn a_full_disk_rejects_writes_with_a_clear_error_until_space_is_freed() {
     assert!(text.starts_with("the disk of node 0000000000000000000000000 is full"), "{text}");
     assert!(boards.leadership(0).is_leader_here, "it remains the leader");
     // A restart needs no free space.
-    let rest = fill(&folder);
+    let rest = fill(&directory);
     boards.kill(0);
     boards.start(0);
     wait_until("it leads again", || boards.leadership(0).is_leader_here);
@@ -94,12 +94,12 @@ fn a_full_disk_rejects_writes_with_a_clear_error_until_space_is_freed() {
 #[test]
 fn a_leader_with_a_full_disk_transfers_leadership_transparently() {
     let mut boards = Boards::started(3);
-    let folder = boards.folder(0);
-    let _disk = Disk::small(&folder);
+    let directory = boards.directory(0);
+    let _disk = Disk::small(&directory);
     boards.bootstrap(0);
     boards.change_voters(0, 0..3).expect("the voters changed");
     boards.create(0, 1);
-    fill(&folder);
+    fill(&directory);
     boards.await_all(0..3, "another leads", |_, seen| {
         seen.leader.is_some_and(|leader| leader != node(0))
     });
@@ -113,14 +113,14 @@ fn a_leader_with_a_full_disk_transfers_leadership_transparently() {
 #[test]
 fn removals_and_failover_work_with_every_disk_full() {
     let mut boards = Boards::started(3);
-    let _disks: Vec<Disk> = (0..3).map(|number| Disk::small(&boards.folder(number))).collect();
+    let _disks: Vec<Disk> = (0..3).map(|number| Disk::small(&boards.directory(number))).collect();
     boards.bootstrap(0);
     boards.change_voters(0, 0..3).expect("the voters changed");
     for service in 0..4 {
         boards.create(0, service);
     }
     for number in 0..3 {
-        fill(&boards.folder(number));
+        fill(&boards.directory(number));
     }
     wait_until("it is noticed", || {
         matches!(boards.propose(1, creation(9)), Err(ProposeError::DiskFull { .. }))
@@ -143,10 +143,10 @@ fn removals_and_failover_work_with_every_disk_full() {
 #[test]
 fn a_log_uses_its_reserve_and_reallocates_it_when_space_is_freed() {
     let mut boards = Boards::started(1);
-    let folder = boards.folder(0);
-    let _disk = Disk::small(&folder);
+    let directory = boards.directory(0);
+    let _disk = Disk::small(&directory);
     boards.bootstrap(0);
-    let filler = fill(&folder);
+    let filler = fill(&directory);
     // Node descriptions are still accepted. Each is 64 KiB, and the disk has no space for any.
     let describe = |boards: &Boards, time: usize| {
         let label = |number| (format!("{number}"), format!("{time:04096}"));
@@ -174,10 +174,10 @@ fn a_log_uses_its_reserve_and_reallocates_it_when_space_is_freed() {
 fn a_commit_writes_little_more_than_a_block() {
     const COMMITS: usize = 500;
     let mut boards = Boards::started(1);
-    let folder = boards.folder(0);
-    let disk = Disk::ext4(&folder, &folder.with_extension("image"));
+    let directory = boards.directory(0);
+    let disk = Disk::ext4(&directory, &directory.with_extension("image"));
     boards.bootstrap(0);
-    let settle = || drop(Command::new("sync").arg("--file-system").arg(&folder).status());
+    let settle = || drop(Command::new("sync").arg("--file-system").arg(&directory).status());
     settle();
     let before = disk.written();
     for service in 0..COMMITS {

@@ -63,10 +63,10 @@ fn a_restarted_standby_recovers_the_last_entry_and_supersedes_the_former_manager
 fn a_standby_that_lost_its_log_gets_another_copy() {
     let mut boards = pair();
     boards.kill(1);
-    std::fs::remove_dir_all(boards.folder(1)).unwrap();
+    std::fs::remove_dir_all(boards.directory(1)).unwrap();
     boards.start(1);
     boards.await_agreement([0, 1]);
-    wait_until("the copy is complete", || !boards.folder(1).join("filling").exists());
+    wait_until("the copy is complete", || !boards.directory(1).join("filling").exists());
     assert_eq!(boards.leadership(0).voters, [node(0)].into());
 }
 

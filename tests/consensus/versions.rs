@@ -120,11 +120,11 @@ fn a_node_leaves_a_log_with_an_unknown_command_unchanged_and_rejoins_after_an_up
     cluster.create(0, 1);
     cluster.await_agreement(0..3);
     cluster.shut_down(2);
-    let original = contents(&cluster.folder(2));
+    let original = contents(&cluster.directory(2));
     let is_segment = |path: &&PathBuf| path.extension().is_some_and(|extension| extension == "log");
     let segment = original.keys().rfind(is_segment).expect("a log segment");
     make_unknown_in_log(segment, &DiskKey::derive(&2_usize.to_le_bytes()), &creation(1));
-    let newer = contents(&cluster.folder(2));
+    let newer = contents(&cluster.directory(2));
 
     cluster.start(2);
     let reason = cluster.consensus(2).outdated().expect("the log is rejected");
@@ -132,7 +132,7 @@ fn a_node_leaves_a_log_with_an_unknown_command_unchanged_and_rejoins_after_an_up
     cluster.create(0, 2);
     assert!(cluster.state(2).services().is_empty(), "the node is not a Raft member");
     cluster.kill(2);
-    assert!(contents(&cluster.folder(2)) == newer, "the node changed its files");
+    assert!(contents(&cluster.directory(2)) == newer, "the node changed its files");
 
     // After an update, the node knows the command.
     fs::write(segment, &original[segment]).expect("the segment is restored");

@@ -19,8 +19,8 @@ fn a_removed_voter_erases_its_log_and_can_rejoin() {
     boards.change_voters(leader, others.clone()).expect("the voters changed");
     wait_until("it is dormant", || boards.consensus(demoted).is_dormant());
     wait_until("it has erased its log", || boards.state(demoted).cluster().is_none());
-    assert!(!boards.folder(demoted).join("snapshot").exists());
-    let kept: u64 = fs::read_dir(boards.folder(demoted).join("log"))
+    assert!(!boards.directory(demoted).join("snapshot").exists());
+    let kept: u64 = fs::read_dir(boards.directory(demoted).join("log"))
         .expect("the log's directory")
         .map(|file| file.expect("a file").metadata().expect("its size").len())
         .sum();
@@ -181,7 +181,7 @@ fn a_voter_removed_while_catching_up_detects_its_removal() {
     let leader = boards.await_leader();
     let away = (leader + 1) % 3;
     boards.kill(away);
-    fs::write(boards.folder(away).join("filling"), "").expect("marked");
+    fs::write(boards.directory(away).join("filling"), "").expect("marked");
     let others: Vec<usize> = (0..3).filter(|it| *it != away).collect();
     boards.change_voters(leader, others).expect("the voters changed");
     boards.start(away);
@@ -243,7 +243,7 @@ fn a_manager_that_lost_its_log_is_readmitted() {
     }
     let poor = (leader + 1) % 3;
     boards.kill(poor);
-    fs::remove_dir_all(boards.folder(poor)).expect("removed");
+    fs::remove_dir_all(boards.directory(poor)).expect("removed");
     boards.start(poor);
     wait_until("its vote does not count any more", || boards.leadership(leader).voters.len() == 2);
     wait_until("it is a manager again", || match boards.change_voters(leader, 0..3) {

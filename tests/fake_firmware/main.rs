@@ -7,9 +7,9 @@ use bramble_tests::fake_firmware::{FakeFirmware, Reset};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let (image, folder, reset) = match arguments.as_slice() {
-        [image, folder] => (image, folder, "power"),
-        [image, folder, reset] => (image, folder, reset.as_str()),
+    let (image, directory, reset) = match arguments.as_slice() {
+        [image, directory] => (image, directory, "power"),
+        [image, directory, reset] => (image, directory, reset.as_str()),
         _ => return Err("fake-firmware IMAGE FOLDER [power|reboot|watchdog]".into()),
     };
     let reset = match reset {
@@ -22,7 +22,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             );
         }
     };
-    let boot = FakeFirmware::new(Path::new(image)).boot(reset, Path::new(folder))?;
+    let boot = FakeFirmware::new(Path::new(image)).boot(reset, Path::new(directory))?;
     println!("{}", serde_json::to_string(&boot)?);
     Ok(())
 }

@@ -39,7 +39,7 @@ pub(crate) struct AppStore {
 impl AppStore {
     /// Starts an empty store, and makes it the lab's only source, `test`.
     pub(crate) fn start(lab: &Lab) -> Self {
-        let directory = lab.folder().join("store");
+        let directory = lab.directory().join("store");
         fs::create_dir_all(&directory).unwrap();
         fs::write(directory.join("nginx.conf"), CONFIG).unwrap();
         let program = std::env::var("BRAMBLE_NGINX").expect("tests/run sets BRAMBLE_NGINX");

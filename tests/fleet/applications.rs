@@ -40,7 +40,7 @@ fn started(lab: &Lab, service: &str) -> Option<String> {
 #[test]
 fn an_application_starts_in_order_and_unhealthy_tasks_are_replaced() {
     let lab = with_busybox(1);
-    let file = lab.folder().join("compose.yaml");
+    let file = lab.directory().join("compose.yaml");
     let labelled = ["web", "db", "setup"].into_iter().fold(SHOP.to_owned(), |text, name| {
         text.replace(
             &format!("  {name}:\n    image: busybox\n"),
@@ -77,7 +77,7 @@ fn an_application_starts_in_order_and_unhealthy_tasks_are_replaced() {
 
 /// A watched stack follows every valid version of its file.
 fn follows_its_file(lab: &Lab, file: &str) {
-    let said = lab.folder().join("watching.txt");
+    let said = lab.directory().join("watching.txt");
     let mut watching = Command::new(binary())
         .args(["stack", "deploy", "--watch", "-c", file, "shop"])
         .env("DOCKER_HOST", lab.docker_host(1))

@@ -50,7 +50,7 @@ fn shell(lab: &Lab, node: u8, service: &str, line: &str) -> String {
 }
 
 fn data(lab: &Lab, node: u8, volume: &str) -> PathBuf {
-    lab.folder().join(format!("{node}/data/volumes/{volume}/data"))
+    lab.directory().join(format!("{node}/data/volumes/{volume}/data"))
 }
 
 /// Node 1 is the only manager, so that the cluster survives the loss of all others.
@@ -130,7 +130,7 @@ fn dumps_are_verified_and_a_new_card_takes_over_from_a_dump_or_a_file() {
     create_service(&lab, "web", &format!("{on} --mount=src=web,dst=/web"), &[]);
     shell(&lab, 2, "db", "echo one > /db/rows");
     shell(&lab, 2, "web", "echo page > /web/index");
-    let file = |name: &str| lab.folder().join(name).display().to_string();
+    let file = |name: &str| lab.directory().join(name).display().to_string();
     let (dump, archive) = (file("db.dump.gz"), file("web.tar.gz"));
     volume(&lab, "backup db --now");
     volume(&lab, &format!("backup db --to {dump}"));
@@ -144,8 +144,8 @@ fn dumps_are_verified_and_a_new_card_takes_over_from_a_dump_or_a_file() {
     assert_eq!(shell(&lab, 2, "db", "cat /db/rows"), "one");
 
     destroy(&lab, 2);
-    fs::remove_dir_all(lab.folder().join("2/data")).expect("the card is erased");
-    fs::create_dir(lab.folder().join("2/data")).expect("a new card");
+    fs::remove_dir_all(lab.directory().join("2/data")).expect("the card is erased");
+    fs::create_dir(lab.directory().join("2/data")).expect("a new card");
     lab.start(2);
     lab.wait("the new card has joined", || {
         let nodes = lab.get(1, "/nodes").unwrap_or_default();
@@ -162,7 +162,7 @@ fn dumps_are_verified_and_a_new_card_takes_over_from_a_dump_or_a_file() {
 fn bad_archives_change_nothing_and_create_nothing() {
     let lab = Lab::up(1);
     lab.docker(1, &["volume", "create", "db"]);
-    let (row, file) = (data(&lab, 1, "db").join("row"), lab.folder().join("db.tar"));
+    let (row, file) = (data(&lab, 1, "db").join("row"), lab.directory().join("db.tar"));
     fs::write(&row, "one").expect("a file");
     volume(&lab, &format!("backup db --to {}", file.display()));
     let whole = fs::read(&file).expect("a backup");
@@ -175,7 +175,7 @@ fn bad_archives_change_nothing_and_create_nothing() {
         }
         assert_eq!(fs::read(&row).expect("it is untouched"), b"one");
         assert_eq!(
-            fs::read_dir(lab.folder().join("1/data/volumes")).expect("it exists").count(),
+            fs::read_dir(lab.directory().join("1/data/volumes")).expect("it exists").count(),
             1
         );
     }
@@ -189,7 +189,7 @@ fn bad_archives_change_nothing_and_create_nothing() {
 fn an_adopted_directory_restores_from_old_and_new_backups_and_failures_are_reported() {
     let lab = with_busybox(1);
     let [directory, disk] =
-        ["adopted", "disk"].map(|it| lab.folder().join(it).display().to_string());
+        ["adopted", "disk"].map(|it| lab.directory().join(it).display().to_string());
     fs::create_dir(&directory).expect("a directory");
     volume(&lab, &format!("create db --opt type=none --opt o=bind --opt device={directory}"));
     let options = format!(

@@ -87,7 +87,7 @@ fn an_unschedulable_task_stays_pending_with_a_one_line_reason() {
 #[test]
 fn a_malformed_archive_is_refused_and_leaves_nothing() {
     let lab = Lab::up(1);
-    let path = lab.folder().join("bad.tar");
+    let path = lab.directory().join("bad.tar");
     for content in [
         &b""[..],
         b"this is no archive",
@@ -104,8 +104,8 @@ fn a_malformed_archive_is_refused_and_leaves_nothing() {
 
 #[test]
 fn an_invalid_configuration_is_reported_and_the_daemon_does_not_start() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let config = folder.path().join("bramble.toml");
+    let directory = tempfile::tempdir().expect("a directory");
+    let config = directory.path().join("bramble.toml");
     for (text, word) in
         [("[cluster]\nkeey = 1\n", "keey"), ("[cluster]\nkey = \"abc\"\n", "64 hexadecimal digits")]
     {
@@ -114,7 +114,7 @@ fn an_invalid_configuration_is_reported_and_the_daemon_does_not_start() {
             .args(["daemon", "--config"])
             .arg(&config)
             .args(["--data-dir", "/nonexistent/data", "--run-dir"])
-            .arg(folder.path())
+            .arg(directory.path())
             .output()
             .expect("bramble starts");
         let said = both(&output);
@@ -131,14 +131,14 @@ fn a_copied_card_is_reported_and_does_not_affect_other_nodes() {
         &["service", "create", "--quiet", "--name", "web", "--network", "host", "whoami"],
     );
     lab.kill(3);
-    let identity = |board: u8| lab.folder().join(board.to_string()).join("data/peering");
+    let identity = |board: u8| lab.directory().join(board.to_string()).join("data/peering");
     for entry in fs::read_dir(identity(2)).expect("node 2 has an identity").flatten() {
         fs::copy(entry.path(), identity(3).join(entry.file_name())).expect("the card is copied");
     }
     lab.start(3);
     lab.wait("the copy is reported", || {
         [2, 3].iter().any(|board| {
-            let log = fs::read_to_string(lab.folder().join(board.to_string()).join("log"));
+            let log = fs::read_to_string(lab.directory().join(board.to_string()).join("log"));
             log.unwrap_or_default().contains("has the same identity as this one")
         })
     });

@@ -139,15 +139,15 @@ volumes:
 #[test]
 fn compose_runs_an_application_on_one_node_and_leaves_nothing() {
     let lab = with_busybox(1);
-    let folder = lab.folder().join("shop");
-    std::fs::create_dir(&folder).expect("a directory");
-    std::fs::write(folder.join("compose.yaml"), APPLICATION).expect("a file");
+    let directory = lab.directory().join("shop");
+    std::fs::create_dir(&directory).expect("a directory");
+    std::fs::write(directory.join("compose.yaml"), APPLICATION).expect("a file");
     let program = std::env::var_os("BRAMBLE_DOCKER_COMPOSE")
         .expect("BRAMBLE_DOCKER_COMPOSE names the program: use `tests/run fleet`");
     let compose = |arguments: &[&str]| {
         let mut compose = Command::new(&program);
         compose.env("DOCKER_HOST", format!("unix://{}", lab.socket(1).display()));
-        let output = compose.current_dir(&folder).args(arguments).output().expect("it starts");
+        let output = compose.current_dir(&directory).args(arguments).output().expect("it starts");
         assert!(output.status.success(), "{arguments:?}: {}", both(&output));
         both(&output)
     };

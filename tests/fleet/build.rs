@@ -14,15 +14,15 @@ use crate::{
 
 /// Writes a build context.
 fn context(lab: &Lab, name: &str, files: &[(&str, &str)]) -> PathBuf {
-    let folder = lab.folder().join("contexts").join(name);
+    let directory = lab.directory().join("contexts").join(name);
     for (path, content) in files {
-        let path = folder.join(path);
+        let path = directory.join(path);
         fs::create_dir_all(path.parent().expect("a directory")).expect("a directory");
         fs::write(&path, content).expect("a file");
         let mode = if content.starts_with("#!") { 0o755 } else { 0o644 };
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("a file");
     }
-    folder
+    directory
 }
 
 /// Runs `docker build` as a client without BuildKit does.
@@ -48,8 +48,8 @@ fn prune_keeps_the_current_and_previous_image_of_a_service_after_their_tag_moved
     let lab = with_busybox(1);
     let release = |version: u8| {
         let file = format!("FROM busybox\nENV VERSION={version}\nCMD sleep 1000\n");
-        let folder = context(&lab, "app", &[("Dockerfile", &file)]);
-        build(&lab, &["-q", "-t", "app"], &folder).trim().to_owned()
+        let directory = context(&lab, "app", &[("Dockerfile", &file)]);
+        build(&lab, &["-q", "-t", "app"], &directory).trim().to_owned()
     };
     let exists = |image: &str| lab.try_docker(1, &["image", "inspect", image]).status.success();
     let previous = release(1);
@@ -73,12 +73,12 @@ fn prune_keeps_the_current_and_previous_image_of_a_service_after_their_tag_moved
 fn a_repeated_build_uses_the_cache_and_yields_the_same_image() {
     let lab = with_busybox(1);
     let file = "FROM busybox\nARG WORD=a\nCOPY start /\nRUN /start > /made\nCMD cat /made\n";
-    let folder =
+    let directory =
         context(&lab, "twice", &[("Dockerfile", file), ("start", "#!/bin/sh\necho $WORD\n")]);
-    assert!(build(&lab, &["-t", "made"], &folder).contains("Successfully tagged made:latest"));
+    assert!(build(&lab, &["-t", "made"], &directory).contains("Successfully tagged made:latest"));
     let known = lab.docker(1, &["images", "-q", "--no-trunc", "made"]);
-    assert_eq!(build(&lab, &["-q"], &folder), known);
-    let again = build(&lab, &[], &folder);
+    assert_eq!(build(&lab, &["-q"], &directory), known);
+    let again = build(&lab, &[], &directory);
     assert_eq!(
         (again.matches("Step ").count(), again.matches("Using cache").count()),
         (5, 4),
@@ -122,16 +122,16 @@ fn a_build_reports_failures_and_stops_when_its_client_disconnects() {
 fn buildkit_dockerfiles_produce_the_expected_files() {
     let lab = with_busybox(1);
     let files = [("a/b/file", "original"), ("a/notes.md", ""), ("README.md", "")];
-    let folder = context(&lab, "features", &files);
+    let directory = context(&lab, "features", &files);
     let fixtures = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/dockerfiles");
     let mut failures = Vec::new();
     for entry in fs::read_dir(fixtures).expect("the fixtures") {
         let entry = entry.expect("a fixture");
         let text = fs::read_to_string(entry.path()).expect("a Dockerfile");
         let check = text.lines().find_map(|line| line.strip_prefix("# Check: ")).expect("a check");
-        let file = folder.join(entry.file_name()).display().to_string();
+        let file = directory.join(entry.file_name()).display().to_string();
         fs::write(&file, &text).expect("a copy");
-        let mut output = try_build(&lab, &["-t", "case", "-f", &file], &folder);
+        let mut output = try_build(&lab, &["-t", "case", "-f", &file], &directory);
         if output.status.success() {
             output = lab.try_docker(1, &["run", "--rm", "case", "sh", "-exc", check]);
         }

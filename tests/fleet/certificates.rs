@@ -136,7 +136,7 @@ fn a_new_leader_resumes_a_dns_order(home: &Home, pebble: &Pebble) -> Vec<u8> {
     lab.wait("the record is removed", || pebble.count("duckdns", "clear-txt") > 0);
     assert_eq!([ORDERED, ISSUED].map(|text| pebble.count("ca", text)), [before[0], before[1] + 1]);
     for node in NODES {
-        let log = fs::read_to_string(lab.folder().join(format!("{node}/log"))).unwrap();
+        let log = fs::read_to_string(lab.directory().join(format!("{node}/log"))).unwrap();
         assert!(!["wrong-token", "right-token", "PRIVATE KEY"].iter().any(|it| log.contains(it)));
     }
     survivors

@@ -167,19 +167,19 @@ fn campaign(lab: &Lab, disks: &[Disk], clients: &Clients, mut random: Random, la
 
 /// The panic line in a node's log, if any.
 fn panic_of(lab: &Lab, board: u8) -> Option<String> {
-    let log = fs::read(lab.folder().join(board.to_string()).join("log")).unwrap_or_default();
+    let log = fs::read(lab.directory().join(board.to_string()).join("log")).unwrap_or_default();
     let log = String::from_utf8_lossy(&log);
     let is_panic = |line: &&str| line.contains("panicked at") || line.contains("stack overflow");
     log.lines().find(is_panic).map(|line| format!("board {board}: {line}"))
 }
 
 fn keep_evidence(lab: &Lab, seed: u64) -> String {
-    let folder = std::env::temp_dir().join(format!("bramble-chaos-{seed}"));
+    let directory = std::env::temp_dir().join(format!("bramble-chaos-{seed}"));
     let copy = |board: u8| {
         let board = board.to_string();
-        fs::create_dir_all(&folder)?;
-        fs::copy(lab.folder().join(&board).join("log"), Path::new(&folder).join(board + ".log"))
+        fs::create_dir_all(&directory)?;
+        fs::copy(lab.directory().join(&board).join("log"), Path::new(&directory).join(board + ".log"))
     };
     let kept: Result<Vec<u64>, _> = (1..=lab.boards).map(copy).collect();
-    kept.map_or_else(|error| format!("no folder: {error}"), |_| folder.display().to_string())
+    kept.map_or_else(|error| format!("no folder: {error}"), |_| directory.display().to_string())
 }

@@ -63,7 +63,7 @@ fn the_cluster_follows_most_clocks_and_nothing_times_out() {
     let (tasks, start) = (docker(&lab, leader, "service ps -q web"), year(&lab, leader));
     let [second, last] = [leader % 3 + 1, (leader + 1) % 3 + 1];
     let membership =
-        || fs::read(lab.folder().join(format!("{last}/data/peering/membership"))).unwrap();
+        || fs::read(lab.directory().join(format!("{last}/data/peering/membership"))).unwrap();
     let before = membership();
 
     set_clock(&lab, leader, JUMP);

@@ -59,7 +59,7 @@ fn assert_unavailable_images_need_consent(old: &mut Project) {
 }
 
 fn assert_bad_files_change_nothing(new: &Project) {
-    let (before, directory) = (new.run(OBJECTS), new.lab.folder().join("project"));
+    let (before, directory) = (new.run(OBJECTS), new.lab.directory().join("project"));
     let mut bytes = fs::read(directory.join("saved/file")).unwrap();
     fs::write(directory.join("short"), &bytes[..bytes.len() - 1]).unwrap();
     let middle = bytes.len() / 2;
@@ -86,7 +86,7 @@ fn assert_viewer_only_reads(new: &Project) {
         let mut curl = new.lab.on_board(1, "curl");
         for (option, file) in [("--cacert", "ca.pem"), ("--cert", "cert.pem"), ("--key", "key.pem")]
         {
-            curl.arg(option).arg(new.lab.folder().join("project/saved/viewer").join(file));
+            curl.arg(option).arg(new.lab.directory().join("project/saved/viewer").join(file));
         }
         curl.args([
             "-s",

@@ -8,7 +8,7 @@ const PASSWORD: &str = "correct-horse-battery";
 const NAMES: &str = "docker ps --format '{{.Names}}' | cut -d. -f1 | sort | xargs";
 
 fn record(project: &Project, node: u8) -> PathBuf {
-    project.lab.folder().join(format!("{node}/data/cold-start"))
+    project.lab.directory().join(format!("{node}/data/cold-start"))
 }
 
 fn size(project: &Project, node: u8) -> u64 {

@@ -20,10 +20,10 @@ fn lab_with_busybox() -> Lab {
 }
 
 fn write_image(lab: &Lab, seconds: &str) -> String {
-    let archive = lab.folder().join("box.tar");
+    let archive = lab.directory().join("box.tar");
     ImageBuilder::new()
         .file("bin/busybox", FileContent::Copy("/usr/bin/busybox".into()), 0o755)
-        .folder("tmp", 0o1777)
+        .directory("tmp", 0o1777)
         .command(["/bin/busybox", "sleep", seconds])
         .write_archive(&"box".parse().expect("a name"), File::create(&archive).expect("a file"))
         .expect("these tests need the package busybox-static");
@@ -114,7 +114,7 @@ impl Drop for Server {
 fn a_pulled_tag_follows_its_registry_and_an_assigned_tag_does_not() {
     const IMAGE: &str = "127.0.0.1:5001/box:latest";
     let lab = Lab::up(2);
-    let directory = lab.folder().join("registry");
+    let directory = lab.directory().join("registry");
     fs::create_dir(&directory).expect("a directory");
     let config = registry::configure(&directory, "127.0.0.1:5001", "");
     let servers = [1, 2].map(|node| {

@@ -15,16 +15,16 @@ use crate::lab::{Lab, both};
 /// A computer that can reach the nodes but has only the credentials issued to it.
 pub struct Computer {
     pub network: PathBuf,
-    pub folder: PathBuf,
+    pub directory: PathBuf,
 }
 
 impl Computer {
     /// The lab's one computer, which the first call connects.
     pub fn beside(lab: &Lab) -> Self {
-        let networks = lab.folder().join("net");
+        let networks = lab.directory().join("net");
         let network = networks.join("computer");
         if network.exists() {
-            return Self { network, folder: lab.folder().join("computer") };
+            return Self { network, directory: lab.directory().join("computer") };
         }
         fs::write(&network, "").expect("a namespace mount point");
         let unshared = Command::new("unshare")
@@ -41,26 +41,26 @@ impl Computer {
         ip(&network, &["address", "add", "10.67.0.200/24", "dev", "eth0"]);
         ip(&network, &["link", "set", "lo", "up"]);
         ip(&network, &["link", "set", "eth0", "up"]);
-        Self { network, folder: lab.folder().join("computer") }
+        Self { network, directory: lab.directory().join("computer") }
     }
 
     /// Issues client credentials for it.
     pub fn gets(&self, lab: &Lab, name: &str, more: &[&str]) -> String {
-        fs::create_dir_all(&self.folder).expect("it has a directory");
-        let folder = self.bundle(name);
-        let folder = folder.to_str().expect("a path");
-        let add = ["cluster", "access", "add", name, "--out", folder];
+        fs::create_dir_all(&self.directory).expect("it has a directory");
+        let directory = self.bundle(name);
+        let directory = directory.to_str().expect("a path");
+        let add = ["cluster", "access", "add", name, "--out", directory];
         lab.bramble(&[&add, more].concat())
     }
 
     pub fn bundle(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.directory.join(name)
     }
 
     pub fn command(&self, program: &str) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net={}", self.network.display())).arg(program);
-        command.env_remove("DOCKER_HOST").env("HOME", &self.folder);
+        command.env_remove("DOCKER_HOST").env("HOME", &self.directory);
         command
     }
 

@@ -16,12 +16,12 @@ fn lab_with_shell() -> Lab {
     let lab = Lab::up(1);
     let mut image = ImageBuilder::new()
         .file("bin/busybox", FileContent::Copy("/usr/bin/busybox".into()), 0o755)
-        .folder("tmp", 0o1777)
+        .directory("tmp", 0o1777)
         .command(["/bin/sh"]);
     for applet in ["cat", "echo", "kill", "ls", "sh", "sleep", "stty", "true", "wc"] {
         image = image.symlink(&format!("bin/{applet}"), "busybox");
     }
-    let archive = lab.folder().join("shell.tar");
+    let archive = lab.directory().join("shell.tar");
     let file = File::create(&archive).expect("a file");
     image
         .write_archive(&"shell".parse().expect("a name"), file)

@@ -76,7 +76,7 @@ fn a_corrupt_raft_snapshot_is_survived_and_reported() {
                 scope.spawn(move || append_entries(lab, &format!("filler{writer}"), 200));
             }
         });
-        lab.wait("a snapshot exists", || lab.folder().join("1/data").join(SNAPSHOT).exists());
+        lab.wait("a snapshot exists", || lab.directory().join("1/data").join(SNAPSHOT).exists());
     });
     for corrupt in [garbage, truncated] {
         node.corrupt(Path::new(SNAPSHOT), corrupt);
@@ -102,7 +102,7 @@ fn a_corrupt_autolock_file_is_not_mistaken_for_a_wrong_key() {
     let lab = Lab::up(1);
     lab.docker(1, &["swarm", "update", "--autolock=true"]);
     let key = lab.docker(1, &["swarm", "unlock-key", "--quiet"]);
-    let path = lab.folder().join("1/data").join(LOCK);
+    let path = lab.directory().join("1/data").join(LOCK);
     lab.wait("the log is locked", || path.exists());
     let intact = fs::read(&path).expect("a file");
     let restart_with = |bytes: &[u8]| {
@@ -178,7 +178,7 @@ impl Node {
             push_artifact(lab);
             lab.bramble(&["volume", "backup", "album", "--now"]);
             lab.bramble(&["cluster", "key", "--rotate"]);
-            let data = lab.folder().join("1/data");
+            let data = lab.directory().join("1/data");
             lab.wait("the key is rotated", || {
                 let swarm = lab.get(1, "/swarm").unwrap_or_default();
                 swarm["RootRotationInProgress"] == false
@@ -204,7 +204,7 @@ impl Node {
         let schedule = "--label=bramble.backup=@yearly";
         let target = "--label=bramble.backup.to=board1/backups:";
         lab.docker(1, &["volume", "create", schedule, target, "album"]);
-        let (data, intact) = (lab.folder().join("1/data"), lab.folder().join("intact"));
+        let (data, intact) = (lab.directory().join("1/data"), lab.directory().join("intact"));
         let bind = format!("{}:/bind", data.join("paths").display());
         let run = ["run", "--detach", "--name=box", "--network=home"];
         let mounts = ["-v", "album:/named", "-v", "/anonymous", "-v", &bind];
@@ -261,7 +261,7 @@ impl Node {
 /// Starts the node with the appliance's recovery policy.
 fn start(lab: &Lab) {
     let mut start = Command::new(binary());
-    start.args(["lab", "--dir"]).arg(lab.folder()).args(["start", "1"]);
+    start.args(["lab", "--dir"]).arg(lab.directory()).args(["start", "1"]);
     assert!(start.env("BRAMBLE_RECOVER", "true").output().expect("it runs").status.success());
 }
 
@@ -286,7 +286,7 @@ fn append_entries(lab: &Lab, name: &str, count: usize) {
 
 /// Pushes a manifest that is not a runnable image, which the node records in `images/pushed`.
 fn push_artifact(lab: &Lab) {
-    let bundle = lab.folder().join("credential");
+    let bundle = lab.directory().join("credential");
     lab.bramble(&["cluster", "access", "add", "test", "--out", bundle.to_str().expect("a path")]);
     let token = fs::read_to_string(bundle.join("token")).expect("a token");
     let curl = |path: &str, options: &[&str]| {

@@ -20,8 +20,8 @@ fn openssl(arguments: &[&str]) {
 }
 
 /// Extracts a node's certificate and key from its disk.
-fn stolen_from(lab: &Lab, board: u8, folder: &Path) -> (PathBuf, PathBuf) {
-    let peering = lab.folder().join(board.to_string()).join("data/peering");
+fn stolen_from(lab: &Lab, board: u8, directory: &Path) -> (PathBuf, PathBuf) {
+    let peering = lab.directory().join(board.to_string()).join("data/peering");
     let membership = fs::read(peering.join("membership")).expect("the node is a member");
     // Two DER sequences with two-byte lengths: the CA certificate, then the node's.
     let start = |from: usize| {
@@ -38,8 +38,8 @@ fn stolen_from(lab: &Lab, board: u8, folder: &Path) -> (PathBuf, PathBuf) {
     // PKCS #8 version 1, which every tool can read.
     let begins = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
     let key = [&begins, &identity[secret..secret + 32]].concat();
-    let (certificate_path, key_path) = (folder.join("node.pem"), folder.join("node-key.pem"));
-    let raw = folder.join("raw");
+    let (certificate_path, key_path) = (directory.join("node.pem"), directory.join("node-key.pem"));
+    let raw = directory.join("raw");
     let convert = |kind: &str, bytes: &[u8], to: &Path| {
         fs::write(&raw, bytes).expect("it is written");
         let (from, to) = (raw.to_str().expect("a path"), to.to_str().expect("a path"));
@@ -129,7 +129,7 @@ fn client_credentials_work_until_they_are_revoked() {
         let listed = computer.try_docker(board, "laptop", &["node", "ls"]);
         assert!(listed.status.success() && both(&listed).contains("board3"), "{}", both(&listed));
     }
-    ip(&lab.folder().join("net/4"), &["address", "add", "10.67.0.77/24", "dev", "eth0"]);
+    ip(&lab.directory().join("net/4"), &["address", "add", "10.67.0.77/24", "dev", "eth0"]);
     lab.wait("the node is reachable at its new address", || {
         computer.try_docker(77, "laptop", &["node", "ls"]).status.success()
     });
@@ -180,7 +180,7 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
         assert!(!both(&token).contains("BRMTKN"), "a token would let it join as a node");
     }
 
-    let (certificate, key) = (computer.folder.join("own.pem"), computer.folder.join("own-key.pem"));
+    let (certificate, key) = (computer.directory.join("own.pem"), computer.directory.join("own-key.pem"));
     let (certificate_path, key_path) = (certificate.to_str(), key.to_str());
     openssl(&[
         "req",
@@ -197,7 +197,7 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
         "-keyout",
         key_path.expect("a path"),
     ]);
-    let (node, node_key) = stolen_from(&lab, 2, &computer.folder);
+    let (node, node_key) = stolen_from(&lab, 2, &computer.directory);
     for board in 1..=3 {
         assert!(!computer.is_answered(board, None), "without a certificate");
         assert!(!computer.is_answered(board, Some((&certificate, &key))), "with a self-signed one");

@@ -16,12 +16,12 @@ const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/browser");
 pub(crate) fn browse(lab: &Lab, script: &str, variables: &[(&str, &str)]) -> String {
     let packages = env::var_os("BRAMBLE_SDKS").expect("BRAMBLE_SDKS: use `tests/run fleet`");
     lab.wait("node 1 has the cluster's certificate", || {
-        let stored = fs::read_to_string(lab.folder().join("1/data/page"));
+        let stored = fs::read_to_string(lab.directory().join("1/data/page"));
         stored.is_ok_and(|stored| stored.contains(r#""authority":""#))
     });
     let mut python = Command::new(format!("{SCRIPTS}/on-lan"));
-    python.arg(lab.folder()).args(["python3", "-B", &format!("{SCRIPTS}/{script}")]);
-    python.env("PYTHONPATH", packages).env("LAB", lab.folder()).env("BRAMBLE_BINARY", binary());
+    python.arg(lab.directory()).args(["python3", "-B", &format!("{SCRIPTS}/{script}")]);
+    python.env("PYTHONPATH", packages).env("LAB", lab.directory()).env("BRAMBLE_BINARY", binary());
     let output = python.envs(variables.iter().copied()).output().expect("the script starts");
     assert!(output.status.success(), "{}\n{}", both(&output), lab.story());
     String::from_utf8_lossy(&output.stdout).into_owned()

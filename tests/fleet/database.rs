@@ -75,7 +75,7 @@ const KINDS: &[(&str, Fault)] = &[
     }),
     ("it is backed up, killed, and restored", |scene| {
         let (_, witness) = scene.places();
-        let file = scene.lab.folder().join("db.tar.zst");
+        let file = scene.lab.directory().join("db.tar.zst");
         let file = file.to_str().expect("a path");
         scene.must(witness, &["volume", "backup", "db", "--to", file]);
         scene.kill_server();
@@ -157,14 +157,14 @@ fn a_database_under_load_keeps_every_acknowledged_row_through_faults() {
 impl Scene {
     fn new(seed: u64) -> Self {
         let lab = Lab::up(3);
-        let archive = lab.folder().join("redis.tar");
+        let archive = lab.directory().join("redis.tar");
         write_image(&archive);
         lab.docker(1, &["load", "-i", archive.to_str().expect("a path")]);
         let create = ["service", "create", "--detach", "--quiet", "--name", "db"];
         let options =
             ["--mount", "type=volume,source=db,target=/data", "--stop-grace-period", "5s"];
         lab.docker(1, &[&create[..], &options, &["redis"]].concat());
-        let load = Load::begin(sockets(&lab), lab.folder().clone());
+        let load = Load::begin(sockets(&lab), lab.directory().clone());
         let scene = Self { lab, load, random: AtomicU64::new(seed) };
         scene.lab.wait("the first rows", || scene.load.acknowledged() > ROWS);
         scene
@@ -199,7 +199,7 @@ impl Scene {
     }
 
     fn servers(&self) -> BTreeSet<u32> {
-        servers(self.lab.folder())
+        servers(self.lab.directory())
     }
 
     fn kill_server(&self) {
@@ -262,7 +262,7 @@ fn write_image(archive: &Path) {
 /// The database's socket path on each node.
 fn sockets(lab: &Lab) -> Vec<PathBuf> {
     let volume =
-        |board: u8| lab.folder().join(board.to_string()).join("data/volumes/db/data/socket");
+        |board: u8| lab.directory().join(board.to_string()).join("data/volumes/db/data/socket");
     (1..=lab.boards).map(volume).collect()
 }
 

@@ -44,7 +44,7 @@ fn failure(output: &Output) -> String {
 /// Adds a line to a node's log, as its supervisor would.
 fn plant_in_log(lab: &Lab, node: u8, text: &str) {
     let now = std::time::UNIX_EPOCH.elapsed().expect("a clock");
-    let run_dir = lab.folder().join(node.to_string());
+    let run_dir = lab.directory().join(node.to_string());
     bramble_host::daemon_log::Writer::new(&run_dir).append(now, text).expect("it is written");
 }
 
@@ -114,7 +114,7 @@ fn logs_survive_a_crash_and_reach_a_remote_client_through_any_node() {
     let markdown = both(&remote("admin", "doctor --markdown").output().expect("bramble starts"));
     assert!(markdown.contains("### board2") && markdown.contains("| CPUs and memory | detected |"));
 
-    let followed = lab.folder().join("followed");
+    let followed = lab.directory().join("followed");
     let mut follow = remote("admin", "node logs --follow --tail 1 board2");
     follow.stdout(fs::File::create(&followed).expect("a file")).stderr(Stdio::null());
     let mut follower = follow.spawn().expect("bramble starts");
@@ -179,7 +179,7 @@ fn the_bundle_contains_no_planted_secret() {
             + SECRET_SETTINGS
     });
     lab.wait_until_whole();
-    let file = lab.folder().join("document");
+    let file = lab.directory().join("document");
     for (kind, content) in [("secret", "canary-secret-data"), ("config", "a: canary-config-data")] {
         fs::write(&file, content).expect("it is written");
         let line = format!("{kind} create --label a=canary-{kind}-label one {}", file.display());
@@ -208,7 +208,7 @@ fn the_bundle_contains_no_planted_secret() {
 
     // No message quotes most of these values today, so the test logs them itself.
     let token = lab.bramble(&words("cluster join-token -q worker"));
-    let settings = fs::read_to_string(lab.folder().join("2/bramble.toml")).expect("settings");
+    let settings = fs::read_to_string(lab.directory().join("2/bramble.toml")).expect("settings");
     let key = settings.split('"').find(|word| word.len() == 64).expect("the cluster key");
     let planted = "ssid wifi-password user proxy mqtt-user mqtt-password engine-label secret-data \
                    config-data secret-label config-label node-label network-label volume-label \

@@ -18,25 +18,25 @@ pub struct Disk {
     board: u8,
     /// The mount point. It is outside the lab's directory, where the supervisor unmounts
     /// everything.
-    folder: PathBuf,
+    directory: PathBuf,
     image: PathBuf,
 }
 
 impl Disk {
     /// Moves a node's data to a disk of the given size, while the node is powered off.
     pub fn give(lab: &Lab, board: u8, mebibytes: u64) -> Self {
-        let folder = PathBuf::from(format!("{}-disk{board}", lab.folder().display()));
-        let image = folder.with_extension("image");
-        let data = lab.folder().join(board.to_string()).join("data");
+        let directory = PathBuf::from(format!("{}-disk{board}", lab.directory().display()));
+        let image = directory.with_extension("image");
+        let data = lab.directory().join(board.to_string()).join("data");
         lab.kill(board);
-        fs::create_dir(&folder).expect("a mount point");
+        fs::create_dir(&directory).expect("a mount point");
         File::create(&image).and_then(|file| file.set_len(mebibytes << 20)).expect("a file");
         run("mkfs.ext4", &["-q", "-m", "0", "-b", "4096"], &[&image]);
-        run("mount", &["-o", "loop,noatime"], &[&image, &folder]);
-        let disk = Self { board, folder, image };
-        run("cp", &["-a"], &[&data.join("."), &disk.folder]);
+        run("mount", &["-o", "loop,noatime"], &[&image, &directory]);
+        let disk = Self { board, directory, image };
+        run("cp", &["-a"], &[&data.join("."), &disk.directory]);
         fs::remove_dir_all(&data).expect("the data is moved");
-        std::os::unix::fs::symlink(&disk.folder, &data).expect("the data is found");
+        std::os::unix::fs::symlink(&disk.directory, &data).expect("the data is found");
         lab.start(board);
         disk
     }
@@ -75,32 +75,32 @@ impl Disk {
     }
 
     fn hold(&self, verb: &str) {
-        let done = Command::new("fsfreeze").arg(verb).arg(&self.folder).output();
+        let done = Command::new("fsfreeze").arg(verb).arg(&self.directory).output();
         drop(done.expect("fsfreeze is installed"));
     }
 
     pub fn free(&self) -> u64 {
-        let disk = statvfs(&self.folder).expect("it is mounted");
+        let disk = statvfs(&self.directory).expect("it is mounted");
         disk.f_bavail * disk.f_frsize
     }
 
     /// Erases the node's data, to simulate a new SD card. The node must be powered off.
     pub fn wipe(&self) {
-        for entry in fs::read_dir(&self.folder).expect("it is mounted").flatten() {
+        for entry in fs::read_dir(&self.directory).expect("it is mounted").flatten() {
             run("rm", &["-rf"], &[&entry.path()]);
         }
     }
 
     fn filler(&self) -> PathBuf {
-        self.folder.join("filler")
+        self.directory.join("filler")
     }
 }
 
 impl Drop for Disk {
     fn drop(&mut self) {
         self.thaw();
-        drop(Command::new("umount").arg("--lazy").arg(&self.folder).output());
-        drop(fs::remove_dir(&self.folder));
+        drop(Command::new("umount").arg("--lazy").arg(&self.directory).output());
+        drop(fs::remove_dir(&self.directory));
         drop(fs::remove_file(&self.image));
     }
 }

@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A daemon that stops when the test ends.
 pub struct Dockerd {
-    folder: PathBuf,
+    directory: PathBuf,
     daemon: Child,
 }
 
@@ -46,10 +46,10 @@ impl Dockerd {
     }
 
     fn by(command: &mut Command) -> Self {
-        let folder = PathBuf::from(format!("/run/dockerd-{}", std::process::id()));
-        fs::create_dir_all(&folder).expect("a directory");
-        let path = |name: &str| folder.join(name).display().to_string();
-        let log = File::create(folder.join("log")).expect("a file");
+        let directory = PathBuf::from(format!("/run/dockerd-{}", std::process::id()));
+        fs::create_dir_all(&directory).expect("a directory");
+        let path = |name: &str| directory.join(name).display().to_string();
+        let log = File::create(directory.join("log")).expect("a file");
         let daemon = command
             .args(["--data-root", &path("data"), "--exec-root", &path("exec")])
             .args(["--pidfile", &path("pid"), "--host", &format!("unix://{}", path("sock"))])
@@ -57,10 +57,10 @@ impl Dockerd {
             .stderr(log)
             .spawn()
             .expect("dockerd is installed (tests/run installs it)");
-        let dockerd = Self { folder, daemon };
+        let dockerd = Self { directory, daemon };
         let began = Instant::now();
         while !dockerd.answers() {
-            let log = || fs::read_to_string(dockerd.folder.join("log")).unwrap_or_default();
+            let log = || fs::read_to_string(dockerd.directory.join("log")).unwrap_or_default();
             assert!(began.elapsed() < TIMEOUT, "dockerd does not respond:\n{}", log());
             sleep(Duration::from_millis(100));
         }
@@ -69,7 +69,7 @@ impl Dockerd {
 
     /// Its API endpoint.
     pub fn host(&self) -> String {
-        format!("unix://{}", self.folder.join("sock").display())
+        format!("unix://{}", self.directory.join("sock").display())
     }
 
     /// Runs the Docker CLI against this daemon, and panics if it fails.
@@ -95,6 +95,6 @@ impl Drop for Dockerd {
             let _ = kill_process(pid, Signal::TERM);
         }
         drop(self.daemon.wait());
-        drop(fs::remove_dir_all(&self.folder));
+        drop(fs::remove_dir_all(&self.directory));
     }
 }

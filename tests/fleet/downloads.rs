@@ -31,14 +31,14 @@ pub(crate) struct Registry {
 impl Registry {
     pub(crate) fn beside(lab: &Lab) -> Self {
         let computer = Computer::beside(lab);
-        fs::create_dir_all(&computer.folder).expect("a directory");
-        let config = registry::configure(&computer.folder, REGISTRY, "");
+        fs::create_dir_all(&computer.directory).expect("a directory");
+        let config = registry::configure(&computer.directory, REGISTRY, "");
         let mut server = computer.command("docker-registry");
         server.arg("serve").arg(&config).stdout(Stdio::null()).stderr(Stdio::null());
         let server = server.spawn().expect("docker-registry is installed (tests/run installs it)");
         // Allow plain HTTP to the registry.
         for board in 1..=lab.boards {
-            let path = lab.folder().join(board.to_string()).join("bramble.toml");
+            let path = lab.directory().join(board.to_string()).join("bramble.toml");
             let config = fs::read_to_string(&path).expect("the node has a configuration");
             let more = format!("\n[images]\ninsecure_registries = [\"{REGISTRY}\"]\n");
             fs::write(&path, config + &more).expect("it can be written");
@@ -60,7 +60,7 @@ impl Registry {
 
     /// Adds random bytes to an image and pushes it as `name:1`.
     pub(crate) fn push(&self, lab: &Lab, name: &str, image: ImageBuilder, bytes: u64) {
-        let (archive, data) = (self.computer.folder.join(name), self.computer.folder.join("data"));
+        let (archive, data) = (self.computer.directory.join(name), self.computer.directory.join("data"));
         let mut random = File::open("/dev/urandom").expect("it exists").take(bytes);
         let mut file = File::create(&data).expect("a file");
         std::io::copy(&mut random, &mut file).expect("there is space");

@@ -15,7 +15,7 @@ fn config(lab: &Lab, name: &str) -> Value {
 /// A node with the image `app`, which has an entrypoint that fails, a variable and a label.
 fn lab_with_image() -> Lab {
     let lab = Lab::up(1);
-    let archive = lab.folder().join("base.tar");
+    let archive = lab.directory().join("base.tar");
     ImageBuilder::new()
         .file("bin/busybox", FileContent::Copy("/usr/bin/busybox".into()), 0o755)
         .entrypoint(["/bin/busybox", "false"])

@@ -88,9 +88,9 @@ fn no_malformed_body_archive_or_stream_harms_a_node() {
 fn uploads(lab: &Lab) -> Vec<(&'static str, Vec<u8>)> {
     let make = "mkdir -p files/a && cd files && printf 'FROM scratch\\nCOPY . /\\n' > Dockerfile && ln -s .. a/up && \
                 ln Dockerfile a/$(printf %0120d 1) && tar -c -b 1 -f ../files.tar * && cat ../files.tar";
-    let files = Command::new("sh").args(["-c", make]).current_dir(lab.folder()).output();
+    let files = Command::new("sh").args(["-c", make]).current_dir(lab.directory()).output();
     let files = files.expect("a shell").stdout;
-    lab.docker(1, &["import", lab.folder().join("files.tar").to_str().expect("a path"), "small"]);
+    lab.docker(1, &["import", lab.directory().join("files.tar").to_str().expect("a path"), "small"]);
     let places = [
         "PUT /containers/cat/archive?path=/tmp",
         "POST /images/create?fromSrc=-&repo=small",

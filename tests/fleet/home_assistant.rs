@@ -33,13 +33,13 @@ impl Home {
     fn start(lab: &Lab) -> Self {
         let python = env::var_os("BRAMBLE_HOME_ASSISTANT");
         let python = python.expect("BRAMBLE_HOME_ASSISTANT: use `tests/run home-assistant`");
-        let folder = lab.folder().join("home-assistant");
-        fs::create_dir(&folder).expect("a directory");
+        let directory = lab.directory().join("home-assistant");
+        fs::create_dir(&directory).expect("a directory");
         let mut process = lab
             .on_board(3, &python.to_string_lossy())
             .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/home_assistant/home.py"))
             .env("BROKER", "10.67.0.3")
-            .env("FOLDER", folder)
+            .env("FOLDER", directory)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()

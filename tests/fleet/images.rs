@@ -33,9 +33,9 @@ pub(crate) fn postgres() -> ImageBuilder {
     let image = add_programs(busybox(), root, &files);
     add_directory(image, root, &share)
         .file("/entrypoint", text(include_str!("images/postgres.sh")), 0o755)
-        .folder("/usr/share/zoneinfo", 0o755)
-        .folder("/var/run/postgresql", 0o1777)
-        .folder("/var/lib/postgresql/data", 0o755)
+        .directory("/usr/share/zoneinfo", 0o755)
+        .directory("/var/run/postgresql", 0o1777)
+        .directory("/var/lib/postgresql/data", 0o755)
         .env(&format!("BIN={}/bin", home.display()))
         .env("PGDATA=/var/lib/postgresql/data/pgdata")
         .expose("5432/tcp")
@@ -51,8 +51,8 @@ pub(crate) fn mariadb() -> ImageBuilder {
     let image = add_programs(image, &mariadb_package("client"), &["usr/bin/mariadb-dump"]);
     add_directory(add_mariadb_client(image), &server, Path::new("usr/share/mysql"))
         .file("/entrypoint", text(include_str!("images/mariadb.sh")), 0o755)
-        .folder("/run/mysqld", 0o1777)
-        .folder("/var/lib/mysql", 0o755)
+        .directory("/run/mysqld", 0o1777)
+        .directory("/var/lib/mysql", 0o755)
         .expose("3306/tcp")
         .command(["/entrypoint"])
 }
@@ -62,7 +62,7 @@ pub(crate) fn app() -> ImageBuilder {
     add_programs(busybox(), Path::new("/"), &[postgres_home().join("bin/psql")])
         .file("/bin/app", text(include_str!("images/app.sh")), 0o755)
         .symlink("/www/cgi-bin/app", "/bin/app")
-        .folder("/uploads", 0o755)
+        .directory("/uploads", 0o755)
         .stop_signal("SIGKILL")
         .command(["app", "serve"])
 }
@@ -93,7 +93,7 @@ fn busybox() -> ImageBuilder {
         .file("/bin/busybox", FileContent::Copy("/bin/busybox".into()), 0o755)
         .file("/etc/passwd", text(USERS), 0o644)
         .file("/etc/group", text(GROUPS), 0o644)
-        .folder("/tmp", 0o1777)
+        .directory("/tmp", 0o1777)
         .env(&format!("PATH=/usr/sbin:/usr/bin:/bin:{}/bin", postgres_home().display()));
     let applets = stdout(Command::new("/bin/busybox").arg("--list"));
     let applets = applets.lines().filter(|applet| *applet != "busybox");

@@ -13,10 +13,10 @@ use crate::lab::{Lab, both};
 /// Two nodes, and on the first a container `box` that has busybox and a volume.
 fn lab_with_box() -> Lab {
     let lab = Lab::up(2);
-    let archive = lab.folder().join("box.tar");
+    let archive = lab.directory().join("box.tar");
     ImageBuilder::new()
         .file("bin/busybox", FileContent::Copy("/usr/bin/busybox".into()), 0o755)
-        .folder("tmp", 0o1777)
+        .directory("tmp", 0o1777)
         .command(["/bin/busybox", "sleep", "1000"])
         .write_archive(&"box".parse().expect("a name"), File::create(&archive).expect("a file"))
         .expect("these tests need the package busybox-static");
@@ -82,10 +82,10 @@ fn sent_through(lab: &Lab, board: u8, bytes: usize) -> usize {
 
 /// Copies files to and from the container's root file system and a volume.
 fn files_go_both_ways(lab: &Lab, board: u8) {
-    let (there, back) = (lab.folder().join("in"), lab.folder().join("out"));
+    let (there, back) = (lab.directory().join("in"), lab.directory().join("out"));
     fs::write(&there, "text").expect("a file");
-    for folder in ["/tmp", "/data"] {
-        let target = format!("box:{folder}/");
+    for directory in ["/tmp", "/data"] {
+        let target = format!("box:{directory}/");
         lab.docker(board, &["cp", there.to_str().expect("a path"), &target]);
         lab.docker(board, &["cp", &format!("{target}in"), back.to_str().expect("a path")]);
         assert_eq!(fs::read_to_string(&back).expect("it was copied"), "text");
@@ -96,12 +96,12 @@ fn files_go_both_ways(lab: &Lab, board: u8) {
 #[test]
 fn a_missing_bind_source_is_created_on_the_data_partition() {
     let lab = crate::network_faults::with_busybox(1);
-    let source = lab.folder().join("missing");
+    let source = lab.directory().join("missing");
     let bind = format!("--volume={}:/data", source.display());
     lab.docker(1, &["run", "--name=box", &bind, "busybox", "sh", "-c", "echo text >/data/file"]);
     assert!(!source.exists(), "an appliance's root is lost at the next boot");
-    let stored = lab.folder().join(format!("1/data/paths{}/file", source.display()));
-    let copied = lab.folder().join("copied");
+    let stored = lab.directory().join(format!("1/data/paths{}/file", source.display()));
+    let copied = lab.directory().join("copied");
     lab.docker(1, &["cp", "box:/data/file", copied.to_str().expect("a path")]);
     for file in [stored, copied] {
         assert_eq!(fs::read_to_string(file).expect("it exists"), "text\n");

@@ -32,7 +32,7 @@ echo "<p>Connected</p><pre>$(busybox httpd -e "$(redis-cli -h db lrange notes 0 
 fn an_application_is_deployed_repaired_and_restored_without_a_terminal() {
     let lab = Lab::up(3);
     fixture::prepare(&lab);
-    write_image(&lab.folder().join("notes.tar"));
+    write_image(&lab.directory().join("notes.tar"));
     print!("{}", browse(&lab, "journey.py", &[]));
 }
 

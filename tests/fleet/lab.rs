@@ -25,7 +25,7 @@ static COUNTER: AtomicU32 = AtomicU32::new(0);
 
 /// A cluster of virtual nodes that is removed when the test ends.
 pub struct Lab {
-    folder: PathBuf,
+    directory: PathBuf,
     /// The network namespace of the host that the lab is connected to.
     machine: Option<PathBuf>,
     pub boards: u8,
@@ -56,9 +56,9 @@ impl Lab {
             "the fleet tests make network namespaces and containers: run them as root"
         );
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
-        let folder = PathBuf::from(format!("/run/bramble-fleet-{}-{number}", std::process::id()));
+        let directory = PathBuf::from(format!("/run/bramble-fleet-{}-{number}", std::process::id()));
         let isolated: &[&str] = if machine.is_none() { &["--isolated"] } else { &[] };
-        let mut lab = Self { folder, machine, boards, said: String::new() };
+        let mut lab = Self { directory, machine, boards, said: String::new() };
         let boards = boards.to_string();
         lab.said = lab.bramble(&[&["lab", "up", "--boards", &boards], isolated, more].concat());
         lab
@@ -67,7 +67,7 @@ impl Lab {
     /// A lab with the `whoami` image loaded on its first node and visible to all nodes.
     pub fn with_whoami(boards: u8) -> Self {
         let lab = Self::up(boards);
-        let archive = lab.folder.join("whoami.tar");
+        let archive = lab.directory.join("whoami.tar");
         let archive = archive.to_str().expect("a path");
         if figures::are_wanted() {
             lab.bramble(&["image", "whoami", "--output", archive]);
@@ -78,8 +78,8 @@ impl Lab {
         lab
     }
 
-    pub fn folder(&self) -> &PathBuf {
-        &self.folder
+    pub fn directory(&self) -> &PathBuf {
+        &self.directory
     }
 
     /// Runs `bramble` against this lab, and panics if it fails.
@@ -99,7 +99,7 @@ impl Lab {
             }
         };
         if let Some((&"lab", rest)) = arguments.split_first() {
-            command.args(["lab", "--dir"]).arg(&self.folder).args(rest);
+            command.args(["lab", "--dir"]).arg(&self.directory).args(rest);
         } else {
             command.args(arguments).env("DOCKER_HOST", self.docker_host(1));
         }
@@ -128,7 +128,7 @@ impl Lab {
 
     /// A node's network namespace.
     pub fn network(&self, board: u8) -> PathBuf {
-        self.folder.join("net").join(board.to_string())
+        self.directory.join("net").join(board.to_string())
     }
 
     pub fn cut(&self, board: u8) {
@@ -146,7 +146,7 @@ impl Lab {
     /// Powers a node off and empties its disk.
     pub fn wipe(&self, node: u8) {
         self.kill(node);
-        let data = self.folder.join(format!("{node}/data"));
+        let data = self.directory.join(format!("{node}/data"));
         std::fs::remove_dir_all(&data).unwrap();
         std::fs::create_dir_all(data.join("paths")).unwrap();
     }
@@ -157,7 +157,7 @@ impl Lab {
 
     /// Restarts a node with modified settings.
     pub fn configure(&self, board: u8, change: impl FnOnce(String) -> String) {
-        let file = self.folder.join(board.to_string()).join("bramble.toml");
+        let file = self.directory.join(board.to_string()).join("bramble.toml");
         let text = std::fs::read_to_string(&file).expect("the node has a configuration");
         std::fs::write(file, change(text)).expect("it is written");
         self.kill(board);
@@ -241,7 +241,7 @@ impl Lab {
     }
 
     fn try_supervisor(&self, board: u8) -> Option<u32> {
-        let text = std::fs::read_to_string(self.folder.join(board.to_string()).join("pid"));
+        let text = std::fs::read_to_string(self.directory.join(board.to_string()).join("pid"));
         text.ok()?.trim().parse().ok()
     }
 
@@ -268,7 +268,7 @@ impl Lab {
     pub fn story(&self) -> String {
         let mut story = String::new();
         for board in 1..=self.boards {
-            let log = std::fs::read_to_string(self.folder.join(board.to_string()).join("log"));
+            let log = std::fs::read_to_string(self.directory.join(board.to_string()).join("log"));
             let log = log.unwrap_or_default();
             let tail: Vec<&str> = log.lines().rev().take(25).collect();
             story.push_str(&format!("-- board {board}\n"));
@@ -279,7 +279,7 @@ impl Lab {
 
     /// A node's API socket.
     pub fn socket(&self, board: u8) -> PathBuf {
-        self.folder.join(board.to_string()).join("bramble.sock")
+        self.directory.join(board.to_string()).join("bramble.sock")
     }
 
     pub fn docker_host(&self, board: u8) -> String {
@@ -291,7 +291,7 @@ impl Drop for Lab {
     fn drop(&mut self) {
         // The supervisor restarts a daemon that panicked, so a test could pass all the same.
         let panic = (1..=self.boards).find_map(|board| {
-            let log = std::fs::read(self.folder.join(board.to_string()).join("log")).ok()?;
+            let log = std::fs::read(self.directory.join(board.to_string()).join("log")).ok()?;
             let log = String::from_utf8_lossy(&log);
             Some(log[log.find("panicked at")?..].lines().take(2).collect::<String>())
         });
@@ -301,7 +301,7 @@ impl Drop for Lab {
         } else {
             assert_eq!(panic, None);
             assert!(output.status.success(), "bramble lab down: {}", both(&output));
-            assert!(!self.folder.exists(), "the lab's directory is left behind");
+            assert!(!self.directory.exists(), "the lab's directory is left behind");
         }
     }
 }

@@ -33,8 +33,8 @@ impl Uplink {
     fn start(lab: &Lab, node: u8) -> Self {
         let settings = Settings {
             interface: Some("eth0".to_owned()),
-            resolv_conf: lab.folder().join(format!("resolv-{node}.conf")),
-            leases: Some(lab.folder().join(format!("{node}/data/leases"))),
+            resolv_conf: lab.directory().join(format!("resolv-{node}.conf")),
+            leases: Some(lab.directory().join(format!("{node}/data/leases"))),
             ..Settings::new(&format!("board{node}"))
         };
         let namespace = File::open(lab.network(node)).unwrap();
@@ -88,7 +88,7 @@ fn deploy_dnsmasq(project: &Project, version: u8) {
     for file in linked.split_whitespace().filter(|word| word.starts_with('/')).chain([DNSMASQ]) {
         image = image.file(file, FileContent::Copy(file.into()), 0o755);
     }
-    let archive = File::create(project.lab.folder().join("dnsmasq.tar")).unwrap();
+    let archive = File::create(project.lab.directory().join("dnsmasq.tar")).unwrap();
     image.write_archive(&format!("dnsmasq:{version}").parse().unwrap(), archive).unwrap();
     let stack = format!(
         "

@@ -61,7 +61,7 @@ fn one_installed_certificate_covers_routes_and_the_dashboard_but_no_public_name(
 }
 
 pub(crate) fn directory(home: &Home) -> PathBuf {
-    home.project.lab.folder().join("project")
+    home.project.lab.directory().join("project")
 }
 
 /// Writes a cluster backup, and copies the intermediate and its key from it to `issuer.pem`.

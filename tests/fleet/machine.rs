@@ -19,15 +19,15 @@ static COUNTER: AtomicU32 = AtomicU32::new(0);
 
 /// A host with forwarding disabled, and a neighbour on each of its two interfaces.
 struct Machine {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Machine {
     fn new() -> Self {
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
-        let folder = PathBuf::from(format!("/run/bramble-machine-{}-{number}", std::process::id()));
-        fs::create_dir_all(&folder).expect("a namespace directory");
-        let machine = Self { folder };
+        let directory = PathBuf::from(format!("/run/bramble-machine-{}-{number}", std::process::id()));
+        fs::create_dir_all(&directory).expect("a namespace directory");
+        let machine = Self { directory };
         machine.add(MACHINE);
         machine.must(MACHINE, "echo 0 > /proc/sys/net/ipv4/ip_forward");
         for (number, (name, address)) in NEIGHBOURS.iter().enumerate() {
@@ -61,7 +61,7 @@ impl Machine {
     }
 
     fn network(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.directory.join(name)
     }
 
     /// Runs a shell script in the network namespace of the host or a neighbour.
@@ -100,7 +100,7 @@ impl Drop for Machine {
         for name in NEIGHBOURS.iter().map(|(name, _)| *name).chain([MACHINE]) {
             let _ = Command::new("umount").arg(self.network(name)).status();
         }
-        let _ = fs::remove_dir_all(&self.folder);
+        let _ = fs::remove_dir_all(&self.directory);
     }
 }
 
@@ -127,7 +127,7 @@ fn a_lab_is_reachable_only_from_its_host_has_egress_and_cleans_up() {
         machine.must(name, "ip route del unreachable 10.67.0.0/16");
     }
 
-    let board = lab.folder().join("1/resolv.conf");
+    let board = lab.directory().join("1/resolv.conf");
     fs::write(&board, "nameserver 192.0.2.53\n").expect("the node has resolvers of its own");
     let seen = fs::read_to_string(format!("/proc/{}/root/etc/resolv.conf", lab.supervisor(1)));
     assert_eq!(seen.expect("the node has the file"), "nameserver 192.0.2.53\n");

@@ -21,7 +21,7 @@ struct Nas {
 impl Nas {
     fn start(lab: &Lab) -> Self {
         let mut nas = Self { computer: Computer::beside(lab), servers: Vec::new() };
-        let directory = nas.computer.folder.clone();
+        let directory = nas.computer.directory.clone();
         fs::create_dir_all(&directory).unwrap();
         for name in ["trusted", "unknown"] {
             assert!(nas.run(&format!(
@@ -60,20 +60,20 @@ impl Nas {
 
     fn serve(&mut self, line: &str) {
         let mut shell = self.computer.command("sh");
-        shell.current_dir(&self.computer.folder).arg("-c").arg(format!("exec {line}"));
+        shell.current_dir(&self.computer.directory).arg("-c").arg(format!("exec {line}"));
         self.servers.push(shell.stdout(Stdio::null()).spawn().unwrap());
     }
 
     fn run(&self, line: &str) -> bool {
         let mut shell = self.computer.command("sh");
-        let output = shell.current_dir(&self.computer.folder).args(["-c", line]).output().unwrap();
+        let output = shell.current_dir(&self.computer.directory).args(["-c", line]).output().unwrap();
         println!("{}", both(&output));
         output.status.success()
     }
 
     /// Pushes an image with a file of `bytes` bytes. The registries share their storage.
     fn push(&self, lab: &Lab, name: &str, bytes: usize) {
-        let content = self.computer.folder.join(name);
+        let content = self.computer.directory.join(name);
         fs::write(&content, vec![1; bytes]).unwrap();
         let archive = fs::File::create(content.with_extension("tar")).unwrap();
         ImageBuilder::new()
@@ -103,7 +103,7 @@ fn a_node_reaches_self_signed_servers_by_local_names() {
     let nas = Nas::start(&lab);
     nas.push(&lab, "small", 1);
     nas.push(&lab, "large", 2 << 20);
-    let ca = nas.computer.folder.join("trusted.pem");
+    let ca = nas.computer.directory.join("trusted.pem");
     lab.configure(1, |text| {
         format!(
             "{text}\n[mqtt]\nurl = 'mqtts://nas.local'\nca = {ca:?}\n[images]\nca = {ca:?}\n\
@@ -111,7 +111,7 @@ fn a_node_reaches_self_signed_servers_by_local_names() {
         )
     });
     lab.wait_until_whole();
-    let resolvers = nas.computer.folder.join("resolv.conf");
+    let resolvers = nas.computer.directory.join("resolv.conf");
     fs::write(&resolvers, "nameserver 10.67.0.200\n").unwrap();
     assert!(nas.run(&format!(
         "nsenter --target {} --mount --pid mount --bind {resolvers:?} /etc/resolv.conf",

@@ -14,7 +14,7 @@ const CHILDREN_FIRST: [&str; 3] = [
 fn tasks_containers_and_docker_cp_use_the_innermost_mount() {
     let lab = with_busybox(1);
     let docker = |parts: &[&[&str]]| lab.docker(1, &parts.concat());
-    let file = lab.folder().join("copied");
+    let file = lab.directory().join("copied");
     fs::write(&file, "text").expect("a file");
     let file = file.to_str().expect("a path");
     docker(&[&["secret", "create", "key", file]]);

@@ -132,14 +132,14 @@ fn a_published_port_nearly_matches_the_throughput_of_the_underlying_path() {
 #[test]
 fn a_container_gets_its_network_within_milliseconds() {
     let lab = Lab::up(1);
-    let links = ContainerLinks::new(lab.folder().join("links"));
+    let links = ContainerLinks::new(lab.directory().join("links"));
     let place = |network: u8, number: u8| Attachment {
         network: NetworkId::from_random(network.into()),
         ip: [10, 200, network, number].into(),
         subnet: format!("10.200.{network}.0/24").parse().expect("a subnet"),
         has_way_out: true,
     };
-    let making = on(&lab.folder().join("net/1"), move || {
+    let making = on(&lab.directory().join("net/1"), move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.expect("a runtime").block_on(async {
             let mut times = Vec::new();

@@ -40,13 +40,13 @@ pub(crate) fn load_busybox(lab: Lab) -> Lab {
     let binary = String::from_utf8_lossy(&found.stdout).trim().to_owned();
     let mut image = ImageBuilder::new()
         .file("/bin/busybox", FileContent::Copy(binary.into()), 0o755)
-        .folder("/tmp", 0o1777)
+        .directory("/tmp", 0o1777)
         .env("PATH=/bin")
         .command(["sh"]);
     for program in PROGRAMS {
         image = image.symlink(&format!("/bin/{program}"), "busybox");
     }
-    let archive = lab.folder().join("busybox.tar");
+    let archive = lab.directory().join("busybox.tar");
     let file = BufWriter::new(File::create(&archive).expect("the archive is created"));
     image.write_archive(&"busybox".parse().expect("a name"), file).expect("busybox is installed");
     lab.docker(1, &["load", "-i", archive.to_str().expect("a path")]);

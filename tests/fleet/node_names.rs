@@ -143,7 +143,7 @@ mod extended {
 
         assert_refused(&lab, "node reset attic", "--yes");
         run(&lab, "volume create db --node attic");
-        let row = lab.folder().join("3/data/volumes/db/data/row");
+        let row = lab.directory().join("3/data/volumes/db/data/row");
         fs::write(&row, "kept").unwrap();
         lab.wait("the volume is known", || {
             lab.get(1, "/bramble/nodes/attic/reset-plan")

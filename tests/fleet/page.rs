@@ -36,18 +36,18 @@ fn the_dashboard_issues_client_credentials_for_the_admin_password() {
         let data = format!("name=laptop&password={guess}");
         assert_eq!(status(&ask(&lab, 1, "/access", &["--data", &data])), "403");
     }
-    let archive = lab.folder().join("access.tar");
+    let archive = lab.directory().join("access.tar");
     let archive = archive.to_str().expect("a path");
     let given = ["--output", archive, "--data", "name=laptop&password=open sesame"];
     assert_eq!(status(&ask(&lab, 2, "/access", &given)), "200");
-    let folder = lab.folder().to_str().expect("a path");
-    let unpacked = std::process::Command::new("tar").args(["-xf", archive, "-C", folder]).status();
+    let directory = lab.directory().to_str().expect("a path");
+    let unpacked = std::process::Command::new("tar").args(["-xf", archive, "-C", directory]).status();
     assert!(unpacked.is_ok_and(|status| status.success()));
     lab.wait("every node has the credential", || {
         (1..=3).all(|board| {
             let mut docker = lab.on_board(2, "docker");
             docker.env("DOCKER_HOST", format!("tcp://10.67.0.{board}:2376"));
-            docker.env("DOCKER_TLS_VERIFY", "1").env("DOCKER_CERT_PATH", folder);
+            docker.env("DOCKER_TLS_VERIFY", "1").env("DOCKER_CERT_PATH", directory);
             docker.args(["node", "ls"]).output().is_ok_and(|output| output.status.success())
         })
     });
@@ -72,7 +72,7 @@ fn imagers_password_outlives_the_bootstrap_node_and_is_erased_from_every_card() 
     const OTHER: &str = "$6$abc$Z78T.pYA9hQKEAtPOcSgvpvIBZM2/zYjrA5F.vlQ1CmN9gBhuVwiyQgn79CU/a436aTJ\
                          5IC8SWrwWUrmWDRAs.";
     let (lab, cards) = (Lab::by_hand(3), [(1, FIRST), (2, OTHER), (3, OTHER)]);
-    let file = |node: u8| lab.folder().join(format!("{node}/firstrun.sh"));
+    let file = |node: u8| lab.directory().join(format!("{node}/firstrun.sh"));
     for (node, hash) in cards {
         fs::write(file(node), script(hash)).unwrap();
         let key = format!("\n[cluster]\nkey = \"{}\"\n", "ab".repeat(32));
@@ -156,7 +156,7 @@ mod extended {
             (1..=2).for_each(|node| lab.start(node));
             lab.wait_until_whole();
         };
-        fs::write(lab.folder().join("1/firstrun.sh"), script("$2b$10$abcdef")).unwrap();
+        fs::write(lab.directory().join("1/firstrun.sh"), script("$2b$10$abcdef")).unwrap();
         power_cycle();
         shows(&lab, 1, "Welcome to Bramble");
         lab.wait("the hash is reported", || {

@@ -58,7 +58,7 @@ struct Shop {
 fn every_committed_row_and_file_survives() {
     let mut shop = Shop { lab: Lab::up(3), ids: BTreeSet::new() };
     let image = images::postgres().entrypoint(["/bin/sh", "-c"]).stop_signal("SIGTERM");
-    let archive = images::write(&image, "postgres", shop.lab.folder());
+    let archive = images::write(&image, "postgres", shop.lab.directory());
     shop.docker(&format!("load -i {}", archive.display()));
     shop.survive("the first deployment", |shop| shop.deploy("laptop", 1));
     shop.survive("an update", |shop| shop.deploy("laptop", 2));
@@ -144,7 +144,7 @@ impl Shop {
     }
 
     fn deploy(&self, directory: &str, revision: u32) {
-        let directory = self.lab.folder().join(directory);
+        let directory = self.lab.directory().join(directory);
         fs::create_dir_all(&directory).unwrap();
         let file = directory.join("compose.yaml");
         fs::write(&file, COMPOSE.replace("@REVISION@", &revision.to_string())).unwrap();

@@ -20,12 +20,12 @@ pub(crate) struct Project {
 impl Project {
     pub(crate) fn new(nodes: u8) -> Self {
         let lab = Lab::up(nodes);
-        let directory = lab.folder().join("project");
+        let directory = lab.directory().join("project");
         fs::create_dir_all(directory.join("bin")).unwrap();
         std::os::unix::fs::symlink(binary(), directory.join("bin/bramble")).unwrap();
         ImageBuilder::new()
             .file("bin/busybox", FileContent::Copy("/usr/bin/busybox".into()), 0o755)
-            .folder("tmp", 0o1777)
+            .directory("tmp", 0o1777)
             .write_archive(
                 &"base".parse().unwrap(),
                 File::create(directory.join("base.tar")).unwrap(),

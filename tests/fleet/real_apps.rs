@@ -43,6 +43,6 @@ fn install_update_and_restore(application: &str) {
     let mut script = Computer::beside(&lab).command("unshare");
     script.args(["--pid", "--kill-child", "--mount-proc", "/usr/bin/python3", "-Bu"]);
     script.args([concat!(env!("CARGO_MANIFEST_DIR"), "/real_apps/main.py"), application]);
-    script.current_dir(lab.folder()).env("DOCKER_HOST", lab.docker_host(1));
+    script.current_dir(lab.directory()).env("DOCKER_HOST", lab.docker_host(1));
     assert!(script.status().unwrap().success(), "{application} failed");
 }

@@ -20,31 +20,31 @@ const USERS: &str = "me:$2y$05$bramblebramblebrambleOydK3OTYkCRItGyMvoTK21eltV1c
 
 /// A registry on each node's 127.0.0.1:5001. The instances share storage and log separately.
 struct Registry {
-    folder: PathBuf,
+    directory: PathBuf,
     servers: Vec<Child>,
 }
 
 impl Registry {
     fn start(lab: &Lab) -> Self {
-        let folder = lab.folder().with_extension("registry");
-        fs::create_dir_all(&folder).expect("a directory");
-        let users = folder.join("users");
+        let directory = lab.directory().with_extension("registry");
+        fs::create_dir_all(&directory).expect("a directory");
+        let users = directory.join("users");
         fs::write(&users, USERS).expect("a file");
         let log_in = format!("auth:\n  htpasswd:\n    realm: lab\n    path: {}\n", users.display());
-        let config = registry::configure(&folder, "127.0.0.1:5001", &log_in);
+        let config = registry::configure(&directory, "127.0.0.1:5001", &log_in);
         let serve = |board| {
-            let log = File::create(log(&folder, board)).expect("a log");
+            let log = File::create(log(&directory, board)).expect("a log");
             let mut server = lab.on_board(board, "docker-registry");
             server.arg("serve").arg(&config).stdout(log).stderr(Stdio::null());
             server.spawn().expect("docker-registry is installed (tests/run installs it)")
         };
         let servers = (1..=lab.boards).map(serve).collect();
-        Self { folder, servers }
+        Self { directory, servers }
     }
 
     /// Pushes the built-in service's image.
     fn fill(&self, lab: &Lab, name: &str) {
-        let archive = self.folder.join("whoami.tar");
+        let archive = self.directory.join("whoami.tar");
         lab.bramble(&["image", "whoami", "--output", archive.to_str().expect("a path")]);
         lab.wait("the registry responds", || {
             let mut copy: Command = lab.on_board(1, "skopeo");
@@ -62,7 +62,7 @@ impl Registry {
     /// The blobs served, one entry per request.
     fn blobs_given(&self) -> Vec<String> {
         let boards = 1..=u8::try_from(self.servers.len()).expect("a small number");
-        let logs = boards.map(|board| fs::read_to_string(log(&self.folder, board)));
+        let logs = boards.map(|board| fs::read_to_string(log(&self.directory, board)));
         let logs: String = logs.map(|log| log.expect("a log")).collect();
         let asked = |line: &str| {
             let request = line.split('"').nth(1)?.strip_prefix("GET ")?.to_owned();
@@ -79,12 +79,12 @@ impl Drop for Registry {
             let _ = server.kill();
             let _ = server.wait();
         }
-        let _ = fs::remove_dir_all(&self.folder);
+        let _ = fs::remove_dir_all(&self.directory);
     }
 }
 
-fn log(folder: &Path, board: u8) -> PathBuf {
-    folder.join(format!("{board}.log"))
+fn log(directory: &Path, board: u8) -> PathBuf {
+    directory.join(format!("{board}.log"))
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn an_image_is_pulled_and_a_service_distributes_it_to_all_nodes_with_one_downloa
     let private = lab.try_docker(1, &["pull", "localhost:5001/whoami:1"]);
     assert!(both(&private).contains("may require 'docker login'"), "{}", both(&private));
     // The client stores the credentials and sends them with the service.
-    let client = registry.folder.join("client");
+    let client = registry.directory.join("client");
     let known = ["--config", client.to_str().expect("a path")];
     let as_me = |board, more: &[&str]| lab.try_docker(board, &[&known, more].concat());
     let log_in = ["login", "--username", "me", "--password", "secret", "localhost:5001"];

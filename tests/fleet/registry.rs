@@ -48,7 +48,7 @@ fn an_image_pushed_to_one_node_runs_on_all_and_can_be_pulled_from_each() {
     lab.wait("the registry has the credential", || {
         reach().is_ok_and(|tags| tags.contains("\"1\""))
     });
-    let copy = format!("oci-archive:{}/web.tar", computer.folder.display());
+    let copy = format!("oci-archive:{}/web.tar", computer.directory.display());
     for (credential, from) in [("laptop", "10.67.0.2:7500"), ("guest", "10.67.0.3:5000")] {
         let from = format!("docker://{from}/team/web:1");
         skopeo(&computer, credential, &["copy", &from, &copy]).expect("it may pull");
@@ -56,7 +56,7 @@ fn an_image_pushed_to_one_node_runs_on_all_and_can_be_pulled_from_each() {
             let to = "docker://10.67.0.2:5000/team/copy:2";
             skopeo(&computer, credential, &["copy", &copy, to]).expect("it may push");
             lab.docker(3, &["service", "update", "--image", "localhost:5000/team/copy:2", "web"]);
-            fs::remove_file(computer.folder.join("web.tar")).expect("it was written");
+            fs::remove_file(computer.directory.join("web.tar")).expect("it was written");
         } else {
             let to = "docker://10.67.0.1:5000/team/copy:3";
             let refused = skopeo(&computer, credential, &["copy", &copy, to]).expect_err("it may not");

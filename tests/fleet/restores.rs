@@ -76,7 +76,7 @@ fn query(project: &Project, statement: &str) -> String {
 #[test]
 fn a_dump_restores_under_a_connected_client_and_a_bad_one_changes_nothing() {
     let project = Project::new(1);
-    let image = images::write(&images::postgres(), "postgres", project.lab.folder());
+    let image = images::write(&images::postgres(), "postgres", project.lab.directory());
     project.write("wiki/compose.yaml", WIKI);
     project.run(&format!("docker load -i {} && cd wiki && bramble stack deploy", image.display()));
     let sql = |text: &str| query(&project, text);
@@ -105,7 +105,7 @@ fn mistakes_in_dump_labels_lose_no_rows() {
     let disk = tempfile::tempdir().unwrap();
     let site = Site::new(1, disk.path());
     let project = &site.project;
-    let image = images::write(&images::postgres(), "postgres", project.lab.folder());
+    let image = images::write(&images::postgres(), "postgres", project.lab.directory());
     project.run(&format!("docker load -i {}", image.display()));
     let deploy = |dump: &str, restore: &str| {
         let labels =

@@ -12,19 +12,19 @@ fn dockers_python_sdks_are_compatible() {
     let packages = env::var_os("BRAMBLE_SDKS");
     let packages: PathBuf = packages.expect("BRAMBLE_SDKS: use `tests/run fleet`").into();
     // The tests load the conftest.py in their own directory.
-    let folder = lab.folder().join("tests");
+    let directory = lab.directory().join("tests");
     let copy = |from: PathBuf| {
-        let copied = Command::new("cp").arg("-rT").arg(from).arg(&folder).status();
+        let copied = Command::new("cp").arg("-rT").arg(from).arg(&directory).status();
         assert!(copied.is_ok_and(|status| status.success()));
     };
     copy(packages.join("tests"));
-    fs::rename(folder.join("conftest.py"), folder.join("theirs.py")).expect("it exists");
+    fs::rename(directory.join("conftest.py"), directory.join("theirs.py")).expect("it exists");
     copy(concat!(env!("CARGO_MANIFEST_DIR"), "/sdks").into());
     // Use the node's network namespace, where the ports are published on 127.0.0.1.
     let mut python = lab.on_board(1, "python3");
     python.args(["-m", "pytest", "-q", "--tb=short", "--durations=5", "-p", "no:cacheprovider"]);
-    python.args(["-o", "asyncio_mode=auto", "--rootdir", ".", "tests"]).current_dir(lab.folder());
-    python.env("PYTHONPATH", &packages).env("MISSES", folder.join("misses.txt"));
+    python.args(["-o", "asyncio_mode=auto", "--rootdir", ".", "tests"]).current_dir(lab.directory());
+    python.env("PYTHONPATH", &packages).env("MISSES", directory.join("misses.txt"));
     python.env("DOCKER_HOST", format!("unix://{}", lab.socket(1).display()));
     python.env("TESTCONTAINERS_RYUK_DISABLED", "true");
     python.env("TESTCONTAINERS_CONNECTION_MODE", "docker_host");

@@ -23,7 +23,7 @@ fn all_nodes_follow_the_clusters_broker_unless_their_file_names_one() {
     lab.configure(2, |text| text + "\n[mqtt]\nurl = 'mqtt://10.67.0.3:1884'\n");
     lab.wait_until_whole();
     project.run("docker node demote board3 && mosquitto_passwd -b -c ../users home sesame42");
-    let users = lab.folder().join("users");
+    let users = lab.directory().join("users");
     let _broker =
         Broker::with(lab, &format!("allow_anonymous false\npassword_file {}\n", users.display()));
     let daemons = [1, 3].map(|node| lab.daemon(node));
@@ -92,7 +92,7 @@ mod extended {
         let mut server = project.lab.on_board(1, "busybox");
         server
             .args(["httpd", "-f", "-p", "8000"])
-            .current_dir(project.lab.folder().join("project/www"));
+            .current_dir(project.lab.directory().join("project/www"));
         Server(server.spawn().unwrap())
     }
 
@@ -101,7 +101,7 @@ mod extended {
         let project = Project::new(2);
         project.refused("bramble os check", "no update index is set");
         for node in 1..=2 {
-            let channel = project.lab.folder().join(format!("{node}/channel"));
+            let channel = project.lab.directory().join(format!("{node}/channel"));
             fs::write(channel, "http://10.67.0.1:8000/index\n").unwrap();
         }
         let set = "bramble settings set updates.url=http://10.67.0.1:8000";

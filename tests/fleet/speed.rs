@@ -52,7 +52,7 @@ fn timed(host: &str, arguments: &[&str]) -> Duration {
 fn programs_run_in_half_of_the_time_that_dockerd_takes() {
     let (lab, dockerd) = (with_busybox(1), Dockerd::start());
     let hosts = [lab.docker_host(1), dockerd.host()];
-    let archive = lab.folder().join("saved.tar");
+    let archive = lab.directory().join("saved.tar");
     let archive = archive.to_str().expect("a path");
     timed(&hosts[0], &["save", "--output", archive, "busybox"]);
     timed(&hosts[1], &["load", "--quiet", "--input", archive]);
@@ -98,7 +98,7 @@ fn two_hundred_services_are_listed_within_milliseconds() {
         let service = format!("  web{number}: {{image: whoami, deploy: {deploy}}}\n");
         stack.write_str(&service).expect("an in-memory write");
     }
-    let file = lab.folder().join("stack.yml");
+    let file = lab.directory().join("stack.yml");
     fs::write(&file, stack).expect("a file");
     let file = file.to_str().expect("a path");
     lab.docker(1, &["stack", "deploy", "--detach", "--compose-file", file, "many"]);

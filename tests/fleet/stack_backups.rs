@@ -69,14 +69,14 @@ impl<'a> Shop<'a> {
 
     pub(crate) fn await_progress(&self) {
         let lab = &self.project.lab;
-        let rows = lab.folder().join(format!("{}/data/volumes/shop_rows/data/rows", self.database));
+        let rows = lab.directory().join(format!("{}/data/volumes/shop_rows/data/rows", self.database));
         let size = || fs::metadata(&rows).map_or(0, |file| file.len());
         let before = size();
         lab.wait("the application adds rows", || size() > before + 8);
     }
 
     fn is_paused(&self) -> bool {
-        let marks = self.project.lab.folder().join(format!("{}/paused", self.application));
+        let marks = self.project.lab.directory().join(format!("{}/paused", self.application));
         fs::read_dir(marks).is_ok_and(|mut entries| entries.next().is_some())
     }
 }

@@ -52,9 +52,9 @@ fn read(root: &Path, path: &str) -> String {
 }
 
 /// The files below a directory that contain `text`.
-fn with_text(folder: &Path, text: &str) -> String {
+fn with_text(directory: &Path, text: &str) -> String {
     let mut grep = Command::new("grep");
-    let output = grep.args(["-rlF", "--", text]).arg(folder).output().expect("grep starts");
+    let output = grep.args(["-rlF", "--", text]).arg(directory).output().expect("grep starts");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
@@ -82,11 +82,11 @@ fn ping(root: &Path) -> Option<String> {
 #[test]
 fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
     let lab = Lab::with_whoami(2);
-    let file = |name: &str, text: &str| fs::write(lab.folder().join(name), text).expect("written");
+    let file = |name: &str, text: &str| fs::write(lab.directory().join(name), text).expect("written");
     file("stack.yaml", STACK);
     file("password.txt", FIRST);
     file("site.conf", "server {{.Node.Hostname}}\n");
-    let path = lab.folder().join("stack.yaml");
+    let path = lab.directory().join("stack.yaml");
     let deploy = ["stack", "deploy", "--compose-file", path.to_str().expect("a path"), "shop"];
     lab.docker(2, &deploy);
     lab.wait("both containers run", || lab.running(1, "shop_web").len() == 2);
@@ -145,10 +145,10 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
         "a secret is in argv or environ"
     );
     for board in 1..=2 {
-        let folder = lab.folder().join(board.to_string());
-        assert_ne!(with_text(&folder, "hostname = "), "", "the search works");
+        let directory = lab.directory().join(board.to_string());
+        assert_ne!(with_text(&directory, "hostname = "), "", "the search works");
         for secret in [FIRST, SECOND] {
-            assert_eq!(with_text(&folder, secret), "", "node {board} stored a plain secret");
+            assert_eq!(with_text(&directory, secret), "", "node {board} stored a plain secret");
         }
     }
 
@@ -162,7 +162,7 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
 #[test]
 fn a_service_reloads_a_new_secret_on_a_signal_without_restarting() {
     let lab = with_busybox(1);
-    let file = lab.folder().join("password.txt");
+    let file = lab.directory().join("password.txt");
     let secret = |verb: &str, content: &str| {
         fs::write(&file, content).expect("written");
         lab.bramble(&["secret", verb, "password", file.to_str().expect("a path")]);
@@ -192,5 +192,5 @@ fn a_service_reloads_a_new_secret_on_a_signal_without_restarting() {
     assert_eq!(roots(&lab), containers, "it is the same container");
     lab.docker(1, &["service", "scale", "--detach", "web=2"]);
     has_read(&[FIRST, SECOND, "short", "short"]);
-    assert_eq!(with_text(&lab.folder().join("1"), SECOND), "");
+    assert_eq!(with_text(&lab.directory().join("1"), SECOND), "");
 }

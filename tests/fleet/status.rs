@@ -8,7 +8,7 @@ use crate::{http::first_line, lab::both, project::Project, telemetry::Broker};
 fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
     let project = Project::new(3);
     let lab = &project.lab;
-    let passwords = lab.folder().join("passwords");
+    let passwords = lab.directory().join("passwords");
     project.run(&format!("mosquitto_passwd -c -b {} home right", passwords.display()));
     let _broker = Broker::with(lab, &format!("password_file {}\n", passwords.display()));
     // The leader publishes the problems, so it must be the node that reaches the broker.
@@ -86,11 +86,11 @@ fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
 #[test]
 fn metrics_credentials_read_nothing_else() {
     let lab = crate::lab::Lab::up(1);
-    let (host, directory) = (lab.docker_host(1), lab.folder().join("scraper"));
+    let (host, directory) = (lab.docker_host(1), lab.directory().join("scraper"));
     let credential = |arguments: &[&str]| {
         let mut command = std::process::Command::new(crate::lab::binary());
         command.env("DOCKER_HOST", &host).args(["cluster", "access"]).args(arguments);
-        let output = command.current_dir(lab.folder()).output().unwrap();
+        let output = command.current_dir(lab.directory()).output().unwrap();
         assert!(output.status.success(), "{}", both(&output));
         both(&output)
     };

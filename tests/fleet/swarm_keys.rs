@@ -71,7 +71,7 @@ fn a_locked_manager_waits_for_its_key_and_its_containers_keep_running() {
     let said = lab.docker(1, &["swarm", "update", "--autolock=true"]);
     let key = said.split_whitespace().find(|word| word.starts_with("SWMKEY-1-")).expect("a key");
     assert_eq!(lab.docker(1, &["swarm", "unlock-key", "--quiet"]).trim(), key);
-    let lock = lab.folder().join("1/data/consensus/lock");
+    let lock = lab.directory().join("1/data/consensus/lock");
     lab.wait("the log is locked", || lock.exists());
     let first = std::fs::read(&lock).expect("a lock");
     lab.wait("the node leads again", || lab.leader(1) == Some(1));

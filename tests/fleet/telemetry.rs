@@ -24,7 +24,7 @@ impl Broker {
 
     /// Starts it with additional configuration lines.
     pub fn with(lab: &Lab, settings: &str) -> Self {
-        let config = lab.folder().join("mosquitto.conf");
+        let config = lab.directory().join("mosquitto.conf");
         let text = "listener 1883 0.0.0.0\nallow_anonymous true\npersistence false\nuser root\n";
         fs::write(&config, [text, settings].concat()).expect("the configuration is written");
         let process = lab.on_board(3, "mosquitto").arg("-c").arg(&config).spawn();
@@ -172,7 +172,7 @@ pub(crate) const MOSQUITTO: &str = r"mkdir -p -m 1777 root/bin root/tmp && cp /b
 fn the_cluster_runs_a_builtin_broker_and_installs_a_newer_image_through_it() {
     let lab = Lab::up(2);
     let mut shell = lab.on_board(1, "sh");
-    shell.args(["-c", MOSQUITTO]).current_dir(lab.folder()).env("DOCKER_HOST", lab.docker_host(1));
+    shell.args(["-c", MOSQUITTO]).current_dir(lab.directory()).env("DOCKER_HOST", lab.docker_host(1));
     assert!(shell.status().is_ok_and(|status| status.success()));
     lab.docker(1, &["tag", "eclipse-mosquitto:2", "web"]);
     let id = lab

@@ -6,21 +6,21 @@ use crate::{lab::both, network_faults::with_busybox};
 
 #[test]
 fn traefik_the_visualizer_and_portainer_find_every_field_that_docker_gives_them() {
-    let (lab, folder) = (with_busybox(1), Path::new(env!("CARGO_MANIFEST_DIR")).join("tools"));
+    let (lab, directory) = (with_busybox(1), Path::new(env!("CARGO_MANIFEST_DIR")).join("tools"));
     // An image with a creation time.
     lab.docker(1, &["create", "--name", "made", "busybox"]);
     lab.docker(1, &["commit", "made", "busybox"]);
     lab.docker(1, &["rm", "made"]);
-    let stack = folder.join("stack.yml");
+    let stack = directory.join("stack.yml");
     lab.docker(1, &["stack", "deploy", "--detach", "-c", stack.to_str().expect("a path"), "shop"]);
     lab.wait("it runs", || lab.running(1, "shop_web") == [1]);
     let replayed =
-        Command::new("python3").arg(folder.join("replay.py")).arg(lab.socket(1)).output();
+        Command::new("python3").arg(directory.join("replay.py")).arg(lab.socket(1)).output();
     let replayed = replayed.expect("python3 starts");
     let ours = both(&replayed);
     assert!(replayed.status.success(), "{ours}");
     let [theirs, absent] =
-        ["docker.txt", "absent.txt"].map(|name| fs::read_to_string(folder.join(name)).expect(name));
+        ["docker.txt", "absent.txt"].map(|name| fs::read_to_string(directory.join(name)).expect(name));
     let mut missing: Vec<&str> =
         theirs.lines().filter(|line| !ours.lines().any(|it| it == *line)).collect();
     for field in absent.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {

@@ -81,16 +81,16 @@ fn a_blog_runs_with_compose_and_as_a_stack() {
 fn retype(name: &str) {
     let lab = Lab::by_hand(3);
     let transcripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("transcripts");
-    let mut folder = lab.folder().join("files");
-    let copied = Command::new("cp").arg("-r").arg(transcripts.join("files")).arg(&folder).status();
+    let mut directory = lab.directory().join("files");
+    let copied = Command::new("cp").arg("-r").arg(transcripts.join("files")).arg(&directory).status();
     assert!(copied.is_ok_and(|status| status.success()));
     // Hide curl's progress meter, as on a terminal.
-    fs::write(lab.folder().join(".curlrc"), "silent\nshow-error\nmax-time = 20\n").expect("a file");
+    fs::write(lab.directory().join(".curlrc"), "silent\nshow-error\nmax-time = 20\n").expect("a file");
     let mut known = BTreeMap::new();
     for step in steps(&fs::read_to_string(transcripts.join(name)).expect("a transcript")) {
         if let Some(other) = step.command.strip_prefix("cd ") {
-            folder.push(other);
-        } else if let Err(printed) = play(&lab, &folder, &step, &mut known) {
+            directory.push(other);
+        } else if let Err(printed) = play(&lab, &directory, &step, &mut known) {
             let (Step { line, command, .. }, expected) = (&step, step.output.join("\n"));
             panic!("{name}:{line}: {command}\n-- expected\n{expected}\n-- printed\n{printed}");
         }
@@ -121,7 +121,7 @@ fn steps(text: &str) -> Vec<Step> {
 /// values to actual ones.
 fn play(
     lab: &Lab,
-    folder: &Path,
+    directory: &Path,
     step: &Step,
     known: &mut BTreeMap<String, String>,
 ) -> Result<(), String> {
@@ -132,8 +132,8 @@ fn play(
     let started = Instant::now();
     loop {
         let mut shell = lab.on_board(step.board, "bash");
-        shell.env("DOCKER_HOST", lab.docker_host(step.board)).env("CURL_HOME", lab.folder());
-        shell.env("DOCKER_BUILDKIT", "0").current_dir(folder).args(["-c", &command]);
+        shell.env("DOCKER_HOST", lab.docker_host(step.board)).env("CURL_HOME", lab.directory());
+        shell.env("DOCKER_BUILDKIT", "0").current_dir(directory).args(["-c", &command]);
         let output = shell.output().expect("a shell");
         let printed = both(&output);
         match compare(&step.output, &printed).filter(|_| output.status.success()) {

@@ -50,7 +50,7 @@ fn services_find_data_that_was_there_before_them() {
             "echo > /data/runs",
         ],
     );
-    let directory = lab.folder().join("2/data/paths/bramble-test/ha");
+    let directory = lab.directory().join("2/data/paths/bramble-test/ha");
     fs::create_dir_all(&directory).unwrap();
     fs::write(directory.join("runs"), "\n").unwrap();
     for runs in ["runs=2.", "runs=3."] {
@@ -87,7 +87,7 @@ fn only_an_explicit_removal_lets_a_service_start_empty() {
     docker(&lab, 1, "volume prune -f --filter all=true");
     assert_eq!(docker(&lab, 1, "volume ls -q"), "data\n");
 
-    let [home, aside] = ["volumes/data", "aside"].map(|it| lab.folder().join("1/data").join(it));
+    let [home, aside] = ["volumes/data", "aside"].map(|it| lab.directory().join("1/data").join(it));
     fs::rename(&home, &aside).unwrap();
     docker(&lab, 1, "service scale -d db=1");
     await_text(&lab, "service ps --no-trunc db", "bramble volume discard data --node board1");

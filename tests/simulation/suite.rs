@@ -152,8 +152,8 @@ fn now() -> u64 {
 }
 
 fn seed_files() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
-    let entries = fs::read_dir(folder).expect("tests/simulation/seeds exists");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
+    let entries = fs::read_dir(directory).expect("tests/simulation/seeds exists");
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
     paths.sort();
     paths

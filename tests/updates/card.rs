@@ -27,26 +27,26 @@ pub(crate) const SLOTS: [u64; 2] = [68 * MIB, 72 * MIB];
 
 /// A directory with a card, keys, and update files.
 pub(crate) struct Bench {
-    folder: TempDir,
+    directory: TempDir,
     keys: KeyPair,
     fresh: PathBuf,
 }
 
 impl Bench {
     pub(crate) fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("a directory");
         let keys = KeyPair::generate_unencrypted_keypair().expect("keys");
-        let trust = folder.path().join("trust");
+        let trust = directory.path().join("trust");
         fs::create_dir(&trust).expect("a directory");
         let public = keys.pk.to_box().expect("a key").into_string();
         fs::write(trust.join("current.pub"), public).expect("a key");
-        let fresh = folder.path().join("fresh.img");
+        let fresh = directory.path().join("fresh.img");
         make_card(&fresh);
-        Self { folder, keys, fresh }
+        Self { directory, keys, fresh }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     /// A new card with version 1 in slot a, and garbage in slot b.

@@ -41,7 +41,7 @@ impl RebootFlag for Mailbox {
 pub(crate) struct Machine {
     pub(crate) image: PathBuf,
     pub(crate) firmware: FakeFirmware,
-    folder: PathBuf,
+    directory: PathBuf,
     way: Way,
 }
 
@@ -50,7 +50,7 @@ impl Machine {
         let image = bench.card(name);
         let firmware = FakeFirmware::new(&image);
         let firmware = if way == Way::Counted { firmware.without_flag() } else { firmware };
-        Self { image, firmware, folder: bench.path(&format!("{name}.boot")), way }
+        Self { image, firmware, directory: bench.path(&format!("{name}.boot")), way }
     }
 
     pub(crate) fn card(&self, power: &Power) -> Card {
@@ -58,7 +58,7 @@ impl Machine {
     }
 
     pub(crate) fn boot(&self, reset: Reset) -> Boot {
-        self.firmware.boot(reset, &self.folder).expect("a card that boots")
+        self.firmware.boot(reset, &self.directory).expect("a card that boots")
     }
 
     /// The version that a boot starts. Asserts that the kernel is intact.

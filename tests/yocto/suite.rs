@@ -205,12 +205,12 @@ fn stem(path: &str) -> String {
 /// Every file of the layer, relative to it.
 fn files() -> Vec<String> {
     let mut found = Vec::new();
-    let mut folders = vec![layer()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).expect("a directory") {
+    let mut directories = vec![layer()];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(directory).expect("a directory") {
             let path = entry.expect("an entry").path();
             if path.is_dir() {
-                folders.push(path);
+                directories.push(path);
             } else {
                 let relative = path.strip_prefix(layer()).expect("it is in the layer");
                 found.push(relative.display().to_string());

@@ -85,7 +85,7 @@ pub struct World {
     served: Mutex<Vec<(NodeId, tokio::task::JoinHandle<()>)>>,
     /// The shared image store.
     images: ImageStore,
-    folder: TempDir,
+    directory: TempDir,
     /// Routes of other crates.
     routes: &'static [fn() -> Routes],
 }
@@ -98,8 +98,8 @@ impl World {
 
     /// Like [`Self::new`], with additional routes from other crates.
     pub fn with_routes(count: u8, routes: &'static [fn() -> Routes]) -> Arc<Self> {
-        let folder = tempfile::tempdir().expect("a directory");
-        let images = ImageStore::open(ImageStoreOptions::new(folder.path())).expect("a store");
+        let directory = tempfile::tempdir().expect("a directory");
+        let images = ImageStore::open(ImageStoreOptions::new(directory.path())).expect("a store");
         let world = Arc::new(Self {
             passed: AtomicU64::new(0),
             states: watch::Sender::new(Arc::default()),
@@ -111,7 +111,7 @@ impl World {
             in_vain: Notify::new(),
             served: Mutex::default(),
             images,
-            folder,
+            directory,
             routes,
         });
         let node = Box::new(admission(1));
@@ -140,19 +140,19 @@ impl World {
     /// Creates nodes that each have an empty image store.
     pub fn with_disks(count: u8) -> (Arc<Self>, Vec<TempDir>) {
         let world = Self::new(count);
-        let folders = world.give_disks(count);
-        (world, folders)
+        let directories = world.give_disks(count);
+        (world, directories)
     }
 
     /// Gives the first `count` nodes an empty image store each.
     pub fn give_disks(self: &Arc<Self>, count: u8) -> Vec<TempDir> {
-        let folders: Vec<_> =
+        let directories: Vec<_> =
             (0..count).map(|_| tempfile::tempdir().expect("a directory")).collect();
-        for (number, folder) in (1..).zip(&folders) {
-            let images = ImageStore::open(ImageStoreOptions::new(folder.path())).expect("a store");
+        for (number, directory) in (1..).zip(&directories) {
+            let images = ImageStore::open(ImageStoreOptions::new(directory.path())).expect("a store");
             self.add_board(number, FakeBoard { images: Some(images), ..FakeBoard::new(number) });
         }
-        folders
+        directories
     }
 
     /// The cluster's time.
@@ -195,8 +195,8 @@ impl World {
         let cluster = self.cluster(number, leadership.subscribe());
         let images = board.images.take().unwrap_or_else(|| self.images.clone());
         let board = Arc::new(board);
-        let folder = self.folder.path().join(format!("board-{number}"));
-        let supervisor = Supervisor::absent(Layout::new(folder.join("run"), folder, "/"));
+        let directory = self.directory.path().join(format!("board-{number}"));
+        let supervisor = Supervisor::absent(Layout::new(directory.join("run"), directory, "/"));
         let (links, layout) = (ContainerLinks::new(PathBuf::new()), supervisor.layout());
         std::fs::create_dir_all(layout.data_dir()).expect("a directory");
         let states = self.states.subscribe();

@@ -74,8 +74,8 @@ impl Socket {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(listen(error)),
             _ => {}
         }
-        if let Some(folder) = path.parent() {
-            std::fs::create_dir_all(folder).map_err(listen)?;
+        if let Some(directory) = path.parent() {
+            std::fs::create_dir_all(directory).map_err(listen)?;
         }
         let listener = UnixListener::bind(path).map_err(listen)?;
         let permissions = std::fs::Permissions::from_mode(SOCKET_MODE);

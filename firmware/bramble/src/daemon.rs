@@ -38,10 +38,10 @@ pub struct Daemon {
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// Directory for persistent data: node identity, Raft log, images and volumes
-    #[arg(long, value_name = "DIR", default_value = DATA_DIR, value_parser = folder())]
+    #[arg(long, value_name = "DIR", default_value = DATA_DIR, value_parser = directory())]
     pub(crate) data_dir: PathBuf,
     /// Directory for runtime files such as sockets and container logs, preferably on a tmpfs
-    #[arg(long, value_name = "DIR", default_value = RUN_DIR, value_parser = folder())]
+    #[arg(long, value_name = "DIR", default_value = RUN_DIR, value_parser = directory())]
     pub(crate) run_dir: PathBuf,
     /// Parent cgroup for containers, relative to the root of each hierarchy
     #[arg(long, value_name = "PATH", default_value = CGROUP)]
@@ -177,7 +177,7 @@ impl Daemon {
 }
 
 /// Parses a path and makes it absolute, because processes in other directories receive it.
-fn folder() -> impl TypedValueParser<Value = PathBuf> {
+fn directory() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(std::path::absolute)
 }
 

@@ -98,8 +98,8 @@ impl Builder {
             } else {
                 remote_context(&bench, &mut request).await?
             };
-            let (folder, path) = (context.clone(), request.dockerfile.clone());
-            let file = blocking(move || read_dockerfile(&folder, &path)).await?;
+            let (directory, path) = (context.clone(), request.dockerfile.clone());
+            let file = blocking(move || read_dockerfile(&directory, &path)).await?;
             if file.stages_until(&request.target).is_none() {
                 return Err(BuildError::NoTarget(request.target.clone()));
             }
@@ -326,19 +326,19 @@ async fn remote_context(
     let remote = &request.remote;
     // A remote context cannot be a local directory named `github.com`.
     if is_repository(remote) || remote.starts_with("github.com/") {
-        let (folder, name) = repository::fetch(bench, remote).await?;
-        return Ok(folder.join(name));
+        let (directory, name) = repository::fetch(bench, remote).await?;
+        return Ok(directory.join(name));
     }
     if !is_address(remote) {
         return Err(BuildError::Remote(remote.clone()));
     }
-    let (folder, name) = fetch(bench, remote, "").await?;
-    let (file, unpacking) = (folder.join(&name), Arc::clone(bench));
+    let (directory, name) = fetch(bench, remote, "").await?;
+    let (file, unpacking) = (directory.join(&name), Arc::clone(bench));
     match blocking(move || unpacking.unpack_file(&file)).await.map_err(BuildError::Context)? {
         Some(context) => Ok(context),
         None => {
             request.dockerfile = name;
-            Ok(folder)
+            Ok(directory)
         }
     }
 }

@@ -28,7 +28,7 @@ use crate::{
 /// The maximum directory depth.
 const DEPTH: usize = 256;
 /// The mode of implicitly created directories.
-const FOLDER_MODE: Mode = Mode::from_raw_mode(0o755);
+const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o755);
 /// The kernel's size limit for an xattr list and for one value.
 const ATTRIBUTE_BYTES: usize = 64 << 10;
 
@@ -72,8 +72,8 @@ impl<'a> Copier<'a> {
         }
         let destination = destination.as_str();
         if kind(&source) == FileType::Directory {
-            let is_new = !self.is_folder(destination);
-            let to = self.folder(destination, None)?;
+            let is_new = !self.is_directory(destination);
+            let to = self.directory(destination, None)?;
             if let (true, Some((user, group))) = (is_new, self.owner) {
                 fchown(&to, Some(Uid::from_raw(user)), Some(Gid::from_raw(group)))?;
             }
@@ -81,9 +81,9 @@ impl<'a> Copier<'a> {
             return self.copy_all(origin, &selected.kept_path, &from, &to, DEPTH);
         }
         let content = origin.file(&selected.path, OFlags::RDONLY | OFlags::NONBLOCK)?;
-        let (folder, name) = self.place(destination, &selected.name)?;
-        self.remove(&folder, name.as_bytes(), DEPTH)?;
-        self.write(File::from(content), &source, &folder, name.as_bytes())
+        let (directory, name) = self.place(destination, &selected.name)?;
+        self.remove(&directory, name.as_bytes(), DEPTH)?;
+        self.write(File::from(content), &source, &directory, name.as_bytes())
     }
 
     /// Recreates directories below `destination`, without their content. Returns the innermost.
@@ -96,9 +96,9 @@ impl<'a> Copier<'a> {
         let mut innermost = format!("{destination}/");
         for (source, kept) in parents {
             innermost = format!("{destination}/{kept}/");
-            if !self.is_folder(&innermost) {
+            if !self.is_directory(&innermost) {
                 let from = origin.file(source, OFlags::RDONLY | OFlags::DIRECTORY)?;
-                self.finish(&from, self.folder(&innermost, self.owner)?, &fstat(&from)?)?;
+                self.finish(&from, self.directory(&innermost, self.owner)?, &fstat(&from)?)?;
             }
         }
         Ok(innermost)
@@ -106,42 +106,42 @@ impl<'a> Copier<'a> {
 
     /// The destination directory and name of a file.
     fn place(&self, destination: &str, name: &str) -> io::Result<(OwnedFd, String)> {
-        if destination.ends_with('/') || self.is_folder(destination) {
-            return Ok((self.folder(destination, self.owner)?, name.to_owned()));
+        if destination.ends_with('/') || self.is_directory(destination) {
+            return Ok((self.directory(destination, self.owner)?, name.to_owned()));
         }
         // Follow a symbolic link to an existing file.
         let existing = open_in(&self.root, destination, OFlags::PATH);
         let target = existing.ok().map(|file| path_in(self.rootfs, &file)).transpose()?;
         let target = target.and_then(|path| path.into_os_string().into_string().ok());
         let path = target.as_deref().unwrap_or(destination);
-        let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
-        Ok((self.folder(folder, self.owner)?, name.to_owned()))
+        let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
+        Ok((self.directory(directory, self.owner)?, name.to_owned()))
     }
 
-    fn is_folder(&self, path: &str) -> bool {
+    fn is_directory(&self, path: &str) -> bool {
         open_in(&self.root, path, OFlags::PATH | OFlags::DIRECTORY).is_ok()
     }
 
     /// Opens a directory, creating missing components with `owner`.
-    pub(crate) fn folder(&self, path: &str, owner: Option<(u32, u32)>) -> io::Result<OwnedFd> {
+    pub(crate) fn directory(&self, path: &str, owner: Option<(u32, u32)>) -> io::Result<OwnedFd> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY;
-        let mut folder = open_in(&self.root, "", flags)?;
+        let mut directory = open_in(&self.root, "", flags)?;
         let mut so_far = String::new();
         for name in path.split('/').filter(|name| !matches!(*name, "" | ".")) {
             so_far = format!("{so_far}/{name}");
-            folder = match open_in(&self.root, &so_far, flags) {
+            directory = match open_in(&self.root, &so_far, flags) {
                 Err(Errno::NOENT) => {
-                    mkdirat(&folder, name, FOLDER_MODE)?;
-                    let new = open_directory(&folder, name.as_bytes())?;
+                    mkdirat(&directory, name, DIRECTORY_MODE)?;
+                    let new = open_directory(&directory, name.as_bytes())?;
                     let (user, group) = owner.unwrap_or_default();
                     fchown(&new, Some(Uid::from_raw(user)), Some(Gid::from_raw(group)))?;
-                    fchmod(&new, FOLDER_MODE)?;
+                    fchmod(&new, DIRECTORY_MODE)?;
                     new
                 }
                 result => result?,
             };
         }
-        Ok(folder)
+        Ok(directory)
     }
 
     /// Copies a directory's content. `path` is the directory as `--exclude` patterns see it.
@@ -178,7 +178,7 @@ impl<'a> Copier<'a> {
                 Ok(copy) => copy,
                 Err(_) => {
                     self.remove(to, name, depth)?;
-                    mkdirat(to, name, FOLDER_MODE)?;
+                    mkdirat(to, name, DIRECTORY_MODE)?;
                     open_directory(to, name)?
                 }
             };
@@ -188,9 +188,9 @@ impl<'a> Copier<'a> {
         self.remove(to, name, depth)?;
         let identity = (stat.st_dev, stat.st_ino);
         if stat.st_nlink > 1 {
-            if let Some((folder, first)) = self.links.get(&identity) {
-                let folder = open_in(&self.root, &folder.to_string_lossy(), OFlags::PATH)?;
-                return Ok(linkat(&folder, first.as_slice(), to, name, AtFlags::empty())?);
+            if let Some((directory, first)) = self.links.get(&identity) {
+                let directory = open_in(&self.root, &directory.to_string_lossy(), OFlags::PATH)?;
+                return Ok(linkat(&directory, first.as_slice(), to, name, AtFlags::empty())?);
             }
             self.links.insert(identity, (path_in(self.rootfs, to)?, name.to_vec()));
         }
@@ -241,9 +241,9 @@ impl<'a> Copier<'a> {
         match statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => Ok(()),
             Ok(stat) if kind(&stat) == FileType::Directory => {
-                let folder = open_directory(parent, name)?;
-                for name in names(&folder)? {
-                    self.remove(&folder, &name, depth)?;
+                let directory = open_directory(parent, name)?;
+                for name in names(&directory)? {
+                    self.remove(&directory, &name, depth)?;
                 }
                 Ok(unlinkat(parent, name, AtFlags::REMOVEDIR)?)
             }
@@ -259,8 +259,8 @@ impl<'a> Copier<'a> {
 /// path that ends with `/`, `.` or `..` is a directory and gets a trailing slash.
 fn plain(destination: &str) -> String {
     let path = normalize(destination);
-    let is_folder = matches!(destination.rsplit('/').next(), Some("" | "." | ".."));
-    if is_folder && path != "/" { path + "/" } else { path }
+    let is_directory = matches!(destination.rsplit('/').next(), Some("" | "." | ".."));
+    if is_directory && path != "/" { path + "/" } else { path }
 }
 
 /// Copies file capabilities and user xattrs.

@@ -39,16 +39,16 @@ pub(crate) async fn fetch(
     let path = path.split_once("://").map_or(path, |(_, path)| path);
     let name = path.split_once('/').and_then(|(_, path)| path.rsplit('/').next());
     let name = name.filter(|name| !matches!(*name, "" | "." | "..")).unwrap_or(UNNAMED).to_owned();
-    let folder = bench.download(address, &name).await?;
+    let directory = bench.download(address, &name).await?;
     if !checksum.is_empty() {
-        let file = folder.join(&name);
+        let file = directory.join(&name);
         let found = blocking(move || digest_of(&file)).await.map_err(BuildError::Copy)?;
         if found != checksum {
             let (address, checksum) = (address.to_owned(), checksum.to_owned());
             return Err(BuildError::Checksum { address, checksum, found });
         }
     }
-    Ok((folder, name))
+    Ok((directory, name))
 }
 
 fn digest_of(path: &Path) -> io::Result<String> {

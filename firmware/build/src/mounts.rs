@@ -84,7 +84,7 @@ impl Mounts {
         let mut mounts = Vec::new();
         for (mut mount, original) in self.mounts {
             if let Some((origin, selected)) = original {
-                let directory = building.bench.folder()?;
+                let directory = building.bench.directory()?;
                 let copy = blocking(move || private_copy(&origin, &selected, &directory));
                 mount.kind = bind(&copy.await.map_err(BuildError::Copy)?);
             }
@@ -137,7 +137,7 @@ pub(crate) fn bind(source: &Path) -> Mounted {
 /// The directory of a cache mount. Each combination of ID, owner and mode has its own.
 fn cache(building: &Building, mount: &RunMount) -> Result<PathBuf, BuildError> {
     let id = if mount.id.is_empty() { &mount.target } else { &mount.id };
-    let open = |name: &str| building.bench.cache_folder(&digest_of(name.as_bytes()).hex());
+    let open = |name: &str| building.bench.cache_directory(&digest_of(name.as_bytes()).hex());
     if !mount.has_permissions() {
         return Ok(open(id)?);
     }

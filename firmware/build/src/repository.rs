@@ -14,7 +14,7 @@ struct Repository {
     /// The archive's URL.
     archive: String,
     /// The subdirectory; empty selects the root.
-    folder: String,
+    directory: String,
 }
 
 /// Whether a source is a Git URL.
@@ -27,7 +27,7 @@ impl Repository {
     /// Reads `https://host/owner/name.git#reference:folder`; `None` if it can only be cloned.
     fn parse(source: &str) -> Option<Self> {
         let (place, fragment) = source.split_once('#').unwrap_or((source, ""));
-        let (reference, folder) = fragment.split_once(':').unwrap_or((fragment, ""));
+        let (reference, directory) = fragment.split_once(':').unwrap_or((fragment, ""));
         let place = match place.starts_with("github.com/") {
             true => format!("https://{place}"),
             false => place.to_owned(),
@@ -37,9 +37,9 @@ impl Repository {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/+@".contains(&byte);
         let is_sound = place.starts_with("http") && reference.bytes().all(is_plain);
         let reference = if reference.is_empty() { "HEAD" } else { reference };
-        let names = folder.split('/').filter(|name| !matches!(*name, "" | "."));
-        let folder = names.collect::<Vec<_>>().join("/");
-        is_sound.then(|| Self { archive: format!("{place}/archive/{reference}.tar.gz"), folder })
+        let names = directory.split('/').filter(|name| !matches!(*name, "" | "."));
+        let directory = names.collect::<Vec<_>>().join("/");
+        is_sound.then(|| Self { archive: format!("{place}/archive/{reference}.tar.gz"), directory })
     }
 }
 
@@ -49,28 +49,28 @@ pub(crate) async fn fetch(
     source: &str,
 ) -> Result<(PathBuf, String), BuildError> {
     let only_git = || BuildError::Repository(source.to_owned());
-    let Repository { archive, folder } = Repository::parse(source).ok_or_else(only_git)?;
+    let Repository { archive, directory } = Repository::parse(source).ok_or_else(only_git)?;
     let downloaded = bench.download(&archive, "archive").await?.join("archive");
     let unpacking = Arc::clone(bench);
     let unpacked = blocking(move || unpacking.unpack_file(&downloaded)).await?;
     let root = unpacked.ok_or_else(only_git)?;
-    blocking(move || below(&root, &folder)).await.map_err(BuildError::Copy)
+    blocking(move || below(&root, &directory)).await.map_err(BuildError::Copy)
 }
 
 /// Finds the selected directory below the archive's single top-level one. Symbolic links cannot
 /// escape the archive.
-fn below(root: &Path, folder: &str) -> io::Result<(PathBuf, String)> {
+fn below(root: &Path, directory: &str) -> io::Result<(PathBuf, String)> {
     let first = fs::read_dir(root)?.next().transpose()?.map(|entry| entry.file_name());
     let first = first.and_then(|name| name.into_string().ok());
     let mut names = vec![first.ok_or_else(|| io::Error::other("the repository is empty"))?];
-    names.extend(folder.split('/').filter(|name| !name.is_empty()).map(str::to_owned));
+    names.extend(directory.split('/').filter(|name| !name.is_empty()).map(str::to_owned));
     let (mut parent, mut path) = (root.to_owned(), root.to_owned());
     for name in &names {
         parent.clone_from(&path);
         path.push(name);
-        let is_folder = fs::symlink_metadata(&path).is_ok_and(|found| found.is_dir());
-        if name == ".." || !is_folder {
-            return Err(io::Error::other(format!("the repository has no directory `{folder}`")));
+        let is_directory = fs::symlink_metadata(&path).is_ok_and(|found| found.is_dir());
+        if name == ".." || !is_directory {
+            return Err(io::Error::other(format!("the repository has no directory `{directory}`")));
         }
     }
     Ok((parent, names.pop().unwrap_or_default()))
@@ -82,13 +82,13 @@ mod tests {
 
     #[test]
     fn a_url_selects_the_revision_and_subdirectory() {
-        let parse = |text| Repository::parse(text).map(|it| (it.archive, it.folder));
-        for (text, archive, folder) in [
+        let parse = |text| Repository::parse(text).map(|it| (it.archive, it.directory));
+        for (text, archive, directory) in [
             ("https://a.b/c/d.git", "https://a.b/c/d/archive/HEAD.tar.gz", ""),
             ("https://a.b/c/d.git#v1:/e//f/", "https://a.b/c/d/archive/v1.tar.gz", "e/f"),
             ("github.com/c/d#:e", "https://github.com/c/d/archive/HEAD.tar.gz", "e"),
         ] {
-            assert_eq!(parse(text), Some((archive.to_owned(), folder.to_owned())), "{text}");
+            assert_eq!(parse(text), Some((archive.to_owned(), directory.to_owned())), "{text}");
         }
         for text in ["git@a.b:c/d.git", "git://a.b/c", "ssh://a/b.git", "https://a.b/c.git#a?b"] {
             assert!(is_repository(text) && parse(text).is_none(), "{text}");
@@ -104,8 +104,8 @@ mod tests {
         let found = below(root.path(), "e/f").unwrap();
         assert_eq!(found, (root.path().join("d-1/e"), "f".to_owned()));
         assert_eq!(below(root.path(), "").unwrap(), (root.path().to_owned(), "d-1".to_owned()));
-        for folder in ["..", "e/../..", "out", "out/etc", "g"] {
-            assert!(below(root.path(), folder).is_err(), "{folder}");
+        for directory in ["..", "e/../..", "out", "out/etc", "g"] {
+            assert!(below(root.path(), directory).is_err(), "{directory}");
         }
     }
 }

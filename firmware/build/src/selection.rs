@@ -130,21 +130,21 @@ impl Origin {
     /// The entries of a directory that are not excluded: each name, and that name joined to `path`.
     pub(crate) fn entries(
         &self,
-        folder: &OwnedFd,
+        directory: &OwnedFd,
         path: &str,
         depth: usize,
     ) -> io::Result<Vec<(Vec<u8>, String)>> {
         let mut entries = Vec::new();
-        for name in names(folder)? {
+        for name in names(directory)? {
             let path = join(path, &String::from_utf8_lossy(&name));
             let mut is_included = !self.excludes.is_ignored(&path);
             if !is_included
                 && self.excludes.may_include_below(&path)
-                && kind(&statat(folder, &name[..], AtFlags::SYMLINK_NOFOLLOW)?)
+                && kind(&statat(directory, &name[..], AtFlags::SYMLINK_NOFOLLOW)?)
                     == FileType::Directory
             {
                 let depth = depth.checked_sub(1).ok_or_else(|| too_deep(DEPTH))?;
-                let below = self.entries(&open_directory(folder, &name)?, &path, depth)?;
+                let below = self.entries(&open_directory(directory, &name)?, &path, depth)?;
                 is_included = !below.is_empty();
             }
             if is_included {
@@ -177,7 +177,7 @@ impl Origin {
         let depth = if is_tree { DEPTH } else { path.matches('/').count() - start.len() };
         let (start, mut found) = (start.join("/"), Vec::new());
         let walked = match self.file(&start, OFlags::RDONLY | OFlags::DIRECTORY) {
-            Ok(folder) => self.walk(&folder, &start, depth, &pattern, &mut found),
+            Ok(directory) => self.walk(&directory, &start, depth, &pattern, &mut found),
             Err(Errno::NOENT | Errno::NOTDIR) => Ok(()),
             Err(error) => Err(error.into()),
         };
@@ -203,13 +203,13 @@ impl Origin {
 
     fn walk(
         &self,
-        folder: &OwnedFd,
+        directory: &OwnedFd,
         path: &str,
         depth: usize,
         pattern: &Pattern,
         found: &mut Vec<String>,
     ) -> io::Result<()> {
-        for name in names(folder)? {
+        for name in names(directory)? {
             // A name that is not UTF-8 matches no pattern.
             let Ok(text) = std::str::from_utf8(&name) else { continue };
             let path = join(path, text);
@@ -217,9 +217,9 @@ impl Origin {
                 found.push(path);
                 continue;
             }
-            let stat = statat(folder, name.as_slice(), AtFlags::SYMLINK_NOFOLLOW)?;
+            let stat = statat(directory, name.as_slice(), AtFlags::SYMLINK_NOFOLLOW)?;
             if depth > 0 && kind(&stat) == FileType::Directory {
-                self.walk(&open_directory(folder, &name)?, &path, depth - 1, pattern, found)?;
+                self.walk(&open_directory(directory, &name)?, &path, depth - 1, pattern, found)?;
             }
         }
         Ok(())
@@ -250,8 +250,8 @@ impl Origin {
                 digest_content(&mut hasher, File::from(self.file(&path, flags)?))?;
                 return Ok("file");
             }
-            let folder = self.file(&path, OFlags::RDONLY | OFlags::DIRECTORY)?;
-            self.digest_folder(&mut hasher, &folder, &kept_path, DEPTH)?;
+            let directory = self.file(&path, OFlags::RDONLY | OFlags::DIRECTORY)?;
+            self.digest_directory(&mut hasher, &directory, &kept_path, DEPTH)?;
             Ok("dir")
         });
         match digested {
@@ -276,30 +276,30 @@ impl Origin {
         hasher.update(name);
     }
 
-    fn digest_folder(
+    fn digest_directory(
         &self,
         hasher: &mut Context,
-        folder: &OwnedFd,
+        directory: &OwnedFd,
         path: &str,
         depth: usize,
     ) -> io::Result<()> {
         let depth = depth.checked_sub(1).ok_or_else(|| too_deep(DEPTH))?;
-        let entries = self.entries(folder, path, depth)?;
+        let entries = self.entries(directory, path, depth)?;
         hasher.update(&(entries.len() as u64).to_le_bytes());
         for (name, path) in entries {
-            let stat = statat(folder, name.as_slice(), AtFlags::SYMLINK_NOFOLLOW)?;
+            let stat = statat(directory, name.as_slice(), AtFlags::SYMLINK_NOFOLLOW)?;
             self.describe(hasher, &name, &stat);
             match kind(&stat) {
                 FileType::Directory => {
-                    self.digest_folder(hasher, &open_directory(folder, &name)?, &path, depth)?;
+                    self.digest_directory(hasher, &open_directory(directory, &name)?, &path, depth)?;
                 }
                 FileType::RegularFile => {
                     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                    let file = rustix::fs::openat(folder, name, flags, Mode::empty())?;
+                    let file = rustix::fs::openat(directory, name, flags, Mode::empty())?;
                     digest_content(hasher, File::from(file))?;
                 }
                 FileType::Symlink => {
-                    hasher.update(readlinkat(folder, name, Vec::new())?.as_bytes());
+                    hasher.update(readlinkat(directory, name, Vec::new())?.as_bytes());
                 }
                 _ => {}
             }
@@ -369,9 +369,9 @@ pub(crate) fn kind(stat: &Stat) -> FileType {
 }
 
 /// A directory's entry names, sorted.
-pub(crate) fn names(folder: &OwnedFd) -> io::Result<Vec<Vec<u8>>> {
+pub(crate) fn names(directory: &OwnedFd) -> io::Result<Vec<Vec<u8>>> {
     let mut names = Vec::new();
-    let mut entries = Dir::read_from(folder)?;
+    let mut entries = Dir::read_from(directory)?;
     while let Some(entry) = entries.read() {
         let name = entry?.file_name().to_bytes().to_vec();
         if !matches!(name.as_slice(), b"." | b"..") {

@@ -375,18 +375,18 @@ fn create_workdir(rootfs: &Path, path: &str, user: &str) -> io::Result<()> {
     let is_number = user.parse::<u32>().is_ok();
     let owner = if is_number { file_owner(rootfs, user) } else { identity(rootfs, user) };
     let owner = owner.ok().filter(|(user, group)| *user != u32::MAX && *group != u32::MAX);
-    Copier::open(rootfs)?.folder(path, owner).map(drop)
+    Copier::open(rootfs)?.directory(path, owner).map(drop)
 }
 
 /// Writes a here-document into a new directory.
 fn written(bench: &Workbench, heredoc: &Heredoc, mode: u32) -> Result<PathBuf, BuildError> {
-    let folder = bench.folder()?;
-    let path = folder.join(&heredoc.name);
+    let directory = bench.directory()?;
+    let path = directory.join(&heredoc.name);
     let permissions = std::os::unix::fs::PermissionsExt::from_mode(mode);
     std::fs::write(&path, &heredoc.content)
         .and_then(|()| std::fs::set_permissions(&path, permissions))
         .map_err(BuildError::Copy)?;
-    Ok(folder)
+    Ok(directory)
 }
 
 /// Selects all files to copy: the sources in `root`, and `files`, which have a directory each.
@@ -415,16 +415,16 @@ fn batches(
                 None
             };
             batches.push(match archive {
-                Some(folder) => {
+                Some(directory) => {
                     let selected = Selected { digest: selected.digest, ..Selected::default() };
-                    Batch { origin: open(&folder, is_context)?, selected, has_owners: true }
+                    Batch { origin: open(&directory, is_context)?, selected, has_owners: true }
                 }
                 None => Batch { origin: Arc::clone(&origin), selected, has_owners: !is_context },
             });
         }
     }
-    for (folder, name) in files {
-        let origin = open(&folder, true)?;
+    for (directory, name) in files {
+        let origin = open(&directory, true)?;
         let selected = origin.select_literal(&name)?;
         batches.push(Batch { origin, selected, has_owners: false });
     }

@@ -57,8 +57,8 @@ impl Address {
             let (host, port) = split(board.trim_end_matches('/'))
                 .with_context(|| format!("invalid host `{host}`: expected tcp://HOST:{PORT}"))?;
             let usual = || std::env::home_dir().map(|home| home.join(".docker"));
-            let folder = certificates.map(Path::to_owned).or_else(usual).unwrap_or_default();
-            let config = Arc::new(read_certificates(&folder)?);
+            let directory = certificates.map(Path::to_owned).or_else(usual).unwrap_or_default();
+            let config = Arc::new(read_certificates(&directory)?);
             return Ok(Self::Board { host, port, config });
         }
         match host.strip_prefix("unix://") {
@@ -127,9 +127,9 @@ fn split(board: &str) -> Option<(String, u16)> {
 }
 
 /// Reads `ca.pem`, `cert.pem` and `key.pem`, as `docker` does.
-fn read_certificates(folder: &Path) -> Result<ClientConfig> {
+fn read_certificates(directory: &Path) -> Result<ClientConfig> {
     let advice = |name: &str| {
-        let path = folder.join(name);
+        let path = directory.join(name);
         format!(
             "cannot load {}: create credentials with `bramble cluster credential add` and pass their \
              directory with --cert-path",
@@ -137,11 +137,11 @@ fn read_certificates(folder: &Path) -> Result<ClientConfig> {
         )
     };
     let mut roots = RootCertStore::empty();
-    let authority = CertificateDer::from_pem_file(folder.join("ca.pem"));
+    let authority = CertificateDer::from_pem_file(directory.join("ca.pem"));
     roots.add(authority.with_context(|| advice("ca.pem"))?)?;
-    let certificate = CertificateDer::from_pem_file(folder.join("cert.pem"));
+    let certificate = CertificateDer::from_pem_file(directory.join("cert.pem"));
     let certificate = certificate.with_context(|| advice("cert.pem"))?;
-    let key = PrivateKeyDer::from_pem_file(folder.join("key.pem"));
+    let key = PrivateKeyDer::from_pem_file(directory.join("key.pem"));
     let key = key.with_context(|| advice("key.pem"))?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     Ok(ClientConfig::builder_with_provider(provider)

@@ -160,9 +160,9 @@ impl Client {
         Self::with_certificates(host, None)
     }
 
-    /// Also accepts `tcp://host:port`, using the credentials in `folder`.
-    pub(crate) fn with_certificates(host: Option<&str>, folder: Option<&Path>) -> Result<Self> {
-        Ok(Self { address: Address::parse(host, folder)? })
+    /// Also accepts `tcp://host:port`, using the credentials in `directory`.
+    pub(crate) fn with_certificates(host: Option<&str>, directory: Option<&Path>) -> Result<Self> {
+        Ok(Self { address: Address::parse(host, directory)? })
     }
 
     /// Reads an object.

@@ -110,7 +110,7 @@ impl Connection {
     fn client(&self) -> Result<Client> {
         let is_asked = self.context.is_some() || self.host.is_none();
         let context = match context::directory().filter(|_| is_asked) {
-            Some(folder) => context::find(&folder, self.context.as_deref())?,
+            Some(directory) => context::find(&directory, self.context.as_deref())?,
             None => None,
         };
         match context {

@@ -23,15 +23,15 @@ pub(crate) fn directory() -> Option<PathBuf> {
     std::env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(usual)
 }
 
-/// Finds the named context, or else the current one if it uses TLS. `folder` is Docker's
+/// Finds the named context, or else the current one if it uses TLS. `directory` is Docker's
 /// configuration directory, `~/.docker`.
-pub(crate) fn find(folder: &Path, name: Option<&str>) -> Result<Option<DockerContext>> {
-    let settings = read(&folder.join("config.json")).unwrap_or_default();
+pub(crate) fn find(directory: &Path, name: Option<&str>) -> Result<Option<DockerContext>> {
+    let settings = read(&directory.join("config.json")).unwrap_or_default();
     let in_use = settings["currentContext"].as_str();
     let Some(wanted) = name.or(in_use).filter(|name| !["", "default"].contains(name)) else {
         return Ok(None);
     };
-    let contexts = folder.join("contexts");
+    let contexts = directory.join("contexts");
     for entry in fs::read_dir(contexts.join("meta")).into_iter().flatten().flatten() {
         let said = read(&entry.path().join("meta.json")).unwrap_or_default();
         if said["Name"] != wanted {

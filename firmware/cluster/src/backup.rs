@@ -15,7 +15,7 @@ use crate::{Labels, Rejection, Schedule, Timestamp};
 
 /// The label with the cron schedule, such as `0 3 * * *`, in the zone of `bramble.time-zone`.
 pub const BACKUP_LABEL: &str = "bramble.backup";
-/// The label with the target: `/mnt/usb/backups`, `usb:folder`, `pi-2/backups:`.
+/// The label with the target: `/mnt/usb/backups`, `usb:directory`, `pi-2/backups:`.
 pub const BACKUP_TARGET_LABEL: &str = "bramble.backup.to";
 /// The label with the number of backups to keep.
 pub const BACKUP_KEEP_LABEL: &str = "bramble.backup.keep";
@@ -52,7 +52,7 @@ pub struct BackupRule {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupTarget {
     /// A directory of the node that has the volume.
-    Folder(String),
+    Directory(String),
     /// Another volume: a disk, a network share, or a volume on another node.
     Volume {
         /// The node's name or id; `None` is the one that has the volume.
@@ -60,7 +60,7 @@ pub enum BackupTarget {
         /// Its name.
         name: String,
         /// The directory in it; empty is the volume itself.
-        folder: String,
+        directory: String,
     },
 }
 
@@ -119,10 +119,10 @@ impl BackupTarget {
     #[must_use]
     pub fn on_node(&self, node: Option<&str>) -> Self {
         match self.clone() {
-            Self::Volume { name, folder, .. } => {
-                Self::Volume { node: node.map(str::to_owned), name, folder }
+            Self::Volume { name, directory, .. } => {
+                Self::Volume { node: node.map(str::to_owned), name, directory }
             }
-            folder => folder,
+            directory => directory,
         }
     }
 
@@ -134,20 +134,20 @@ impl BackupTarget {
 
     /// Parses `/DIRECTORY` or `[NODE/]VOLUME:[DIRECTORY]`.
     pub fn parse(text: &str) -> Option<Self> {
-        let is_inside = |folder: &str| !folder.split('/').any(|part| part == "..");
+        let is_inside = |directory: &str| !directory.split('/').any(|part| part == "..");
         if text.starts_with('/') {
-            return is_inside(text).then(|| Self::Folder(text.to_owned()));
+            return is_inside(text).then(|| Self::Directory(text.to_owned()));
         }
-        let (place, folder) = text.split_once(':')?;
+        let (place, directory) = text.split_once(':')?;
         let (node, name) = match place.split_once('/') {
             Some((node, name)) => (Some(node), name),
             None => (None, place),
         };
         let is_named = !name.is_empty() && !name.contains('/') && node != Some("");
-        (is_named && is_inside(folder)).then(|| Self::Volume {
+        (is_named && is_inside(directory)).then(|| Self::Volume {
             node: node.map(str::to_owned),
             name: name.to_owned(),
-            folder: folder.trim_matches('/').to_owned(),
+            directory: directory.trim_matches('/').to_owned(),
         })
     }
 }
@@ -155,11 +155,11 @@ impl BackupTarget {
 impl fmt::Display for BackupTarget {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Folder(path) => formatter.write_str(path),
-            Self::Volume { node: Some(node), name, folder } => {
-                write!(formatter, "{node}/{name}:{folder}")
+            Self::Directory(path) => formatter.write_str(path),
+            Self::Volume { node: Some(node), name, directory } => {
+                write!(formatter, "{node}/{name}:{directory}")
             }
-            Self::Volume { node: None, name, folder } => write!(formatter, "{name}:{folder}"),
+            Self::Volume { node: None, name, directory } => write!(formatter, "{name}:{directory}"),
         }
     }
 }

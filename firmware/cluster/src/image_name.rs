@@ -7,7 +7,7 @@ use crate::Digest;
 /// The default registry.
 const DEFAULT_REGISTRY: &str = "docker.io";
 /// The default namespace in that registry.
-const DEFAULT_FOLDER: &str = "library/";
+const DEFAULT_DIRECTORY: &str = "library/";
 /// The default tag.
 const DEFAULT_TAG: &str = "latest";
 /// The maximum length of a repository (registry and path), per the distribution specification.
@@ -62,7 +62,7 @@ impl ImageName {
         let Some(path) = self.repository.strip_prefix("docker.io/") else {
             return &self.repository;
         };
-        match path.strip_prefix(DEFAULT_FOLDER) {
+        match path.strip_prefix(DEFAULT_DIRECTORY) {
             Some(short) if !short.contains('/') => short,
             _ => path,
         }
@@ -122,8 +122,8 @@ fn parse(text: &str) -> Result<ImageName, &'static str> {
         return Err("expected a-z and 0-9, separated by a single `.`, `_` or `-`");
     }
     let is_official = registry == DEFAULT_REGISTRY && !path.contains('/');
-    let folder = if is_official { DEFAULT_FOLDER } else { "" };
-    let repository = format!("{registry}/{folder}{path}");
+    let directory = if is_official { DEFAULT_DIRECTORY } else { "" };
+    let repository = format!("{registry}/{directory}{path}");
     if repository.len() > REPOSITORY_BYTES {
         return Err("it is longer than 255 bytes");
     }

@@ -111,7 +111,7 @@ impl SecretOrConfigKind {
     }
 
     /// The default directory in a container.
-    pub const fn folder(self) -> &'static str {
+    pub const fn directory(self) -> &'static str {
         match self {
             Self::Secret => "/run/secrets/",
             Self::Config => "/",
@@ -148,7 +148,7 @@ impl SecretOrConfigFile {
     pub fn path(&self) -> String {
         match self.target.starts_with('/') {
             true => self.target.clone(),
-            false => format!("{}{}", self.kind.folder(), self.target),
+            false => format!("{}{}", self.kind.directory(), self.target),
         }
     }
 

@@ -12,14 +12,14 @@ const DEPTH: usize = 32;
 /// Resolves `extends` in all services.
 pub(crate) fn apply(
     loading: &mut Loading<'_>,
-    folder: &Path,
+    directory: &Path,
     file: &str,
     root: &mut Value,
 ) -> Result<(), ComposeError> {
     let Some(Value::Object(services)) = root.get("services") else { return Ok(()) };
     let services = services.clone();
     for name in services.keys() {
-        let source = Source { folder, file: file.to_owned(), services: &services };
+        let source = Source { directory, file: file.to_owned(), services: &services };
         root["services"][name] = whole(loading, &source, name, 0)?;
     }
     Ok(())
@@ -27,7 +27,7 @@ pub(crate) fn apply(
 
 /// The file in which base services are looked up.
 struct Source<'a> {
-    folder: &'a Path,
+    directory: &'a Path,
     file: String,
     services: &'a Map<String, Value>,
 }
@@ -65,19 +65,19 @@ fn whole(
         Some(file) => {
             let path = PathBuf::from(file);
             let mut services = Map::new();
-            for document in loading.documents(source.folder, &path)? {
+            for document in loading.documents(source.directory, &path)? {
                 if let Some(Value::Object(found)) = document.root.get("services") {
                     services.extend(found.clone());
                 }
             }
-            let its_folder = path.parent().unwrap_or_else(|| Path::new(""));
-            let folder = source.folder.join(its_folder);
-            let inner = Source { folder: &folder, file: file.to_owned(), services: &services };
+            let own_directory = path.parent().unwrap_or_else(|| Path::new(""));
+            let directory = source.directory.join(own_directory);
+            let inner = Source { directory: &directory, file: file.to_owned(), services: &services };
             let found = whole(loading, &inner, base, depth + 1)?;
             let mut model = serde_json::json!({"services": {base: found}});
             canonical::check_ports(&model).map_err(|error| error.in_file(file))?;
             canonical::write_out(&mut model, &Place::new()).map_err(|error| error.in_file(file))?;
-            normalize::move_paths(&mut model, its_folder);
+            normalize::move_paths(&mut model, own_directory);
             model["services"][base].take()
         }
     };

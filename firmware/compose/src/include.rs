@@ -19,7 +19,7 @@ const DEPTH: usize = 16;
 /// Merges included files into `root`.
 pub(crate) fn apply(
     loading: &mut Loading<'_>,
-    folder: &Path,
+    directory: &Path,
     root: &mut Value,
     read: Read,
 ) -> Result<(), ComposeError> {
@@ -35,11 +35,11 @@ pub(crate) fn apply(
         let entry = if entry.is_string() { json!({"path": entry}) } else { entry };
         let paths = paths(&entry["path"]);
         let Some(first) = paths.first() else { return Err(refuse("an entry has no path")) };
-        let its_folder = match entry["project_directory"].as_str() {
+        let own_directory = match entry["project_directory"].as_str() {
             Some(named) => PathBuf::from(named),
             None => first.parent().unwrap_or_else(|| Path::new("")).to_owned(),
         };
-        let included = one(loading, folder, &its_folder, &paths, &entry["env_file"], read)?;
+        let included = one(loading, directory, &own_directory, &paths, &entry["env_file"], read)?;
         for kind in ["services", "volumes", "networks", "secrets", "configs"] {
             let Some(Value::Object(objects)) = included.get(kind).cloned() else { continue };
             for (name, object) in objects {
@@ -59,8 +59,8 @@ pub(crate) fn apply(
 /// Loads one `include` entry, with paths relative to the including file's directory.
 fn one(
     loading: &mut Loading<'_>,
-    folder: &Path,
-    its_folder: &Path,
+    directory: &Path,
+    own_directory: &Path,
     paths: &[PathBuf],
     environment_files: &Value,
     read: Read,
@@ -68,16 +68,16 @@ fn one(
     let outer = loading.environment.clone();
     loading.spend(outer.iter().map(|(name, value)| name.len() + value.len()).sum())?;
     let named: Vec<PathBuf> = match environment_files {
-        Value::Null => vec![its_folder.join(".env")],
+        Value::Null => vec![own_directory.join(".env")],
         named => self::paths(named),
     };
     for file in &named {
         let name = file.display().to_string();
-        let text = match text(loading.files, &folder.join(file)) {
+        let text = match text(loading.files, &directory.join(file)) {
             Ok(text) => text,
             Err(error) if environment_files.is_null() && is_absent(&error) => continue,
             Err(error) => {
-                return Err(ComposeError::unreadable(&folder.join(file), &error).in_file(&name));
+                return Err(ComposeError::unreadable(&directory.join(file), &error).in_file(&name));
             }
         };
         let found = dotenv::read(&text, &outer, &mut loading.budget)
@@ -88,10 +88,10 @@ fn one(
     }
     let mut model = Value::Null;
     for path in paths {
-        model = read(loading, folder, path, model)?;
+        model = read(loading, directory, path, model)?;
     }
     canonical::fill_defaults(&mut model);
-    normalize::move_paths(&mut model, its_folder);
+    normalize::move_paths(&mut model, own_directory);
     loading.environment = outer;
     Ok(model)
 }

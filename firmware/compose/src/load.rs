@@ -28,7 +28,7 @@ pub struct Request {
     /// The Compose files; later ones add to earlier ones.
     pub files: Vec<PathBuf>,
     /// The base directory for relative paths.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// The stack name. If empty, defaults to the name in the files, then to the directory name.
     pub name: String,
     /// The variables for interpolation.
@@ -71,7 +71,7 @@ impl Model {
 pub fn load(request: &Request, files: &dyn Files) -> Result<Model, ComposeError> {
     let mut budget = Budget::default();
     let mut environment = project::environment(
-        &request.folder,
+        &request.directory,
         &request.env_files,
         &request.environment,
         files,
@@ -85,7 +85,7 @@ pub fn load(request: &Request, files: &dyn Files) -> Result<Model, ComposeError>
     let mut loading = Loading::new(files, environment, budget);
     let mut model = Value::Null;
     for file in &request.files {
-        model = read(&mut loading, &request.folder, file, model)?;
+        model = read(&mut loading, &request.directory, file, model)?;
     }
     let origins = std::mem::take(&mut loading.origins);
     match settle(request, loading, model, files) {
@@ -109,16 +109,16 @@ fn settle(
         &mut model,
         &project::profiles(&request.profiles, &loading.environment),
     )?;
-    let folder = (!request.keeps_paths).then_some(request.folder.as_path());
+    let directory = (!request.keeps_paths).then_some(request.directory.as_path());
     normalize::read_files(
         &mut model,
-        &request.folder,
+        &request.directory,
         &loading.environment,
         files,
         &mut loading.budget,
     )?;
-    let relative_paths = normalize::relative_paths(&model, &request.folder);
-    normalize::settle(&mut model, &name, &loading.environment, folder, &mut loading.budget)?;
+    let relative_paths = normalize::relative_paths(&model, &request.directory);
+    normalize::settle(&mut model, &name, &loading.environment, directory, &mut loading.budget)?;
     references::keep_used(&mut model)?;
     let mut warnings = loading.warnings;
     warnings.extend(
@@ -148,9 +148,9 @@ fn name(
 ) -> Result<String, ComposeError> {
     let asked = [&request.name, environment.get("COMPOSE_PROJECT_NAME").unwrap_or(&request.name)];
     let said = model["name"].as_str().unwrap_or_default();
-    let folder = request.folder.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let directory = request.directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let name =
-        asked.into_iter().map(String::as_str).chain([said, folder]).find(|it| !it.is_empty());
+        asked.into_iter().map(String::as_str).chain([said, directory]).find(|it| !it.is_empty());
     let mut plain = name.unwrap_or_default().to_lowercase();
     plain.retain(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
     let plain = plain.trim_start_matches(['-', '_']);
@@ -163,11 +163,11 @@ fn name(
 /// Reads one file and merges it into `model`.
 fn read(
     loading: &mut Loading<'_>,
-    folder: &Path,
+    directory: &Path,
     file: &Path,
     mut model: Value,
 ) -> Result<Value, ComposeError> {
-    let path = folder.join(file);
+    let path = directory.join(file);
     let name = file.display().to_string();
     if loading.open.contains(&path) {
         return Err(
@@ -175,14 +175,14 @@ fn read(
         );
     }
     loading.open.push(path);
-    for mut document in loading.documents(folder, file)? {
+    for mut document in loading.documents(directory, file)? {
         let line = |error: ComposeError, document: &Document| {
             let is_own = error.file.is_empty() && error.line == 0;
             let line = if is_own { document.line(&error.place) } else { error.line };
             ComposeError { line, ..error }.in_file(&name)
         };
         let root = std::mem::take(&mut document.root);
-        let added = add(loading, folder, &name, root, &document, model);
+        let added = add(loading, directory, &name, root, &document, model);
         model = added.map_err(|error| line(error, &document))?;
         loading.origins.add(&name, document.lines);
     }
@@ -192,15 +192,15 @@ fn read(
 
 fn add(
     loading: &mut Loading<'_>,
-    folder: &Path,
+    directory: &Path,
     name: &str,
     mut root: Value,
     document: &Document,
     mut model: Value,
 ) -> Result<Value, ComposeError> {
-    include::apply(loading, folder, &mut root, read)?;
+    include::apply(loading, directory, &mut root, read)?;
     merge::forget(&mut model, &document.resets, &Place::new());
-    extends::apply(loading, folder, name, &mut root)?;
+    extends::apply(loading, directory, name, &mut root)?;
     let mut model = match model {
         Value::Null => root,
         known => merge::merge(known, root, &Place::new())?,

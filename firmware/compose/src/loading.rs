@@ -59,12 +59,12 @@ impl<'a> Loading<'a> {
     /// The YAML documents of a file, after interpolation.
     pub(crate) fn documents(
         &mut self,
-        folder: &Path,
+        directory: &Path,
         file: &Path,
     ) -> Result<Vec<Document>, ComposeError> {
         let name = file.display().to_string();
-        let text = text(self.files, &folder.join(file))
-            .map_err(|error| ComposeError::unreadable(&folder.join(file), &error).in_file(&name))?;
+        let text = text(self.files, &directory.join(file))
+            .map_err(|error| ComposeError::unreadable(&directory.join(file), &error).in_file(&name))?;
         self.spend(text.len()).map_err(|error| error.in_file(&name))?;
         let mut documents = yaml::read(&text).map_err(|error| error.in_file(&name))?;
         documents.retain(|document| !document.root.is_null());

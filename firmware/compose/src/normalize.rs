@@ -61,7 +61,7 @@ pub(crate) fn choose_services(model: &mut Value, profiles: &[String]) -> Result<
 /// Loads `env_file` and `label_file`. Inline values take precedence.
 pub(crate) fn read_files(
     model: &mut Value,
-    folder: &Path,
+    directory: &Path,
     environment: &Environment,
     files: &dyn Files,
     budget: &mut Budget,
@@ -73,11 +73,11 @@ pub(crate) fn read_files(
             for file in &named {
                 let path = file.as_str().or_else(|| file["path"].as_str()).unwrap_or_default();
                 let fail = |error: ComposeError| error.in_file(path);
-                let text = match text(files, &folder.join(path)) {
+                let text = match text(files, &directory.join(path)) {
                     Ok(text) => text,
                     Err(error) if file["required"] == json!(false) && is_absent(&error) => continue,
                     Err(error) => {
-                        return Err(fail(ComposeError::unreadable(&folder.join(path), &error)));
+                        return Err(fail(ComposeError::unreadable(&directory.join(path), &error)));
                     }
                 };
                 found.extend(match file["format"].as_str() {
@@ -122,12 +122,12 @@ pub(crate) fn mapping(value: Value) -> Map<String, Value> {
     }
 }
 
-/// Resolves networks, names and dependencies, and relative paths against `folder` if given.
+/// Resolves networks, names and dependencies, and relative paths against `directory` if given.
 pub(crate) fn settle(
     model: &mut Value,
     name: &str,
     environment: &Environment,
-    folder: Option<&Path>,
+    directory: Option<&Path>,
     budget: &mut Budget,
 ) -> Result<(), ComposeError> {
     if model.get("services").is_none_or(Value::is_null) {
@@ -187,8 +187,8 @@ pub(crate) fn settle(
             }
         }
     }
-    if let Some(folder) = folder {
-        move_paths(model, folder);
+    if let Some(directory) = directory {
+        move_paths(model, directory);
         if let Some(home) = environment.get("HOME") {
             move_home(model, home);
         }
@@ -283,8 +283,8 @@ fn move_home(model: &mut Value, home: &str) {
     }
 }
 
-/// The relative sources of bind mounts, normalized, by the absolute form that they get in `folder`.
-pub(crate) fn relative_paths(model: &Value, folder: &Path) -> BTreeMap<String, String> {
+/// The relative sources of bind mounts, normalized, by the absolute form that they get in `directory`.
+pub(crate) fn relative_paths(model: &Value, directory: &Path) -> BTreeMap<String, String> {
     let services = model["services"].as_object().into_iter().flat_map(Map::values);
     let mounts = services.filter_map(|service| service["volumes"].as_array()).flatten();
     let sources = mounts.filter(|it| it["type"] == "bind").filter_map(|it| it["source"].as_str());
@@ -294,19 +294,19 @@ pub(crate) fn relative_paths(model: &Value, folder: &Path) -> BTreeMap<String, S
     let forms = |source: &str| {
         let clean = volume::clean_local(Path::new(source));
         let prefix = if matches!(clean.split('/').next(), Some("." | "..")) { "" } else { "./" };
-        (volume::clean_local(&folder.join(source)), format!("{prefix}{clean}"))
+        (volume::clean_local(&directory.join(source)), format!("{prefix}{clean}"))
     };
     sources.filter(is_relative).map(forms).collect()
 }
 
-/// Resolves relative paths against `folder`.
-pub(crate) fn move_paths(model: &mut Value, folder: &Path) {
+/// Resolves relative paths against `directory`.
+pub(crate) fn move_paths(model: &mut Value, directory: &Path) {
     let moved = |path: &mut Value| {
         let Some(text) = path.as_str() else { return };
         let is_remote = text.contains("://") || text.starts_with("git@") || text.starts_with('~');
         // Windows does not consider a node's path, such as `/etc/localtime`, absolute.
         if !Path::new(text).has_root() && !is_remote {
-            *path = volume::clean_local(&folder.join(text)).into();
+            *path = volume::clean_local(&directory.join(text)).into();
         }
     };
     for service in services(model) {

@@ -90,7 +90,7 @@ pub struct Stack {
     /// See [`bramble_api_types::stack::LayoutRequest::volumes_from`].
     pub(crate) volumes_from: BTreeMap<String, Vec<(String, bool)>>,
     /// The directory that relative paths start from.
-    folder: PathBuf,
+    directory: PathBuf,
     /// Source locations.
     origins: Origins,
 }
@@ -118,25 +118,25 @@ impl Stack {
     }
 }
 
-/// Translates a model to a stack. Secret and config files are read relative to `folder`.
+/// Translates a model to a stack. Secret and config files are read relative to `directory`.
 pub fn stack(
     model: &Model,
-    folder: &Path,
+    directory: &Path,
     environment: &Environment,
     files: &dyn Files,
 ) -> Result<Stack, ComposeError> {
     let (origins, relative_paths) = (model.origins.clone(), model.relative_paths.clone());
     let environment = model.environment.iter().chain(environment);
     let environment = environment.map(|(name, value)| (name.clone(), value.clone())).collect();
-    match objects(model, folder, &environment, files) {
-        Ok(stack) => Ok(Stack { origins, relative_paths, folder: folder.to_owned(), ..stack }),
+    match objects(model, directory, &environment, files) {
+        Ok(stack) => Ok(Stack { origins, relative_paths, directory: directory.to_owned(), ..stack }),
         Err(error) => Err(origins.locate(error)),
     }
 }
 
 fn objects(
     model: &Model,
-    folder: &Path,
+    directory: &Path,
     environment: &Environment,
     files: &dyn Files,
 ) -> Result<Stack, ComposeError> {
@@ -174,7 +174,7 @@ fn objects(
                 continue;
             }
             let place = vec![kind.to_owned(), key.clone()];
-            let data = content(object, &place, folder, environment, files)?;
+            let data = content(object, &place, directory, environment, files)?;
             let (name, labels) = (text(&object["name"]), labels(&stack.name, &object["labels"]));
             let spec = SecretOrConfigSpec { name, labels, ..SecretOrConfigSpec::default() }.with_content(&data);
             objects.push(spec.with_templating(object.get("template_driver").map(text)));
@@ -187,7 +187,7 @@ fn objects(
 fn content(
     object: &Value,
     place: &Place,
-    folder: &Path,
+    directory: &Path,
     environment: &Environment,
     files: &dyn Files,
 ) -> Result<Vec<u8>, ComposeError> {
@@ -202,7 +202,7 @@ fn content(
     let Some(file) = object["file"].as_str() else {
         return Err(refuse("no content: set file, environment or content".to_owned()));
     };
-    let path = folder.join(file);
+    let path = directory.join(file);
     files
         .read(&path)
         .map_err(|error| refuse(format!("failed to read {file}: {error}")).caused_by(&path, &error))

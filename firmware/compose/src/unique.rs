@@ -88,13 +88,13 @@ fn path(value: &Value) -> Option<String> {
     text(value.get("path").unwrap_or(value))
 }
 
-fn file(value: &Value, folder: &str) -> Option<String> {
+fn file(value: &Value, directory: &str) -> Option<String> {
     match value {
         Value::Object(file) => match file.get("target") {
             Some(target) => text(target),
-            None => Some(format!("{folder}/{}", text(file.get("source")?)?)),
+            None => Some(format!("{directory}/{}", text(file.get("source")?)?)),
         },
-        other => Some(format!("{folder}/{}", text(other)?)),
+        other => Some(format!("{directory}/{}", text(other)?)),
     }
 }
 

@@ -93,16 +93,16 @@ mod tests {
 
     #[test]
     fn missing_paths_are_redirected_if_the_paths_directory_exists() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let layout = Layout::new("/run/b", folder.path(), "/bramble");
-        let source = &folder.path().join("missing/data");
+        let directory = tempfile::tempdir().expect("a directory");
+        let layout = Layout::new("/run/b", directory.path(), "/bramble");
+        let source = &directory.path().join("missing/data");
         assert_eq!(find(&layout, source), BoardPath::Missing);
         fs::create_dir(layout.paths()).expect("made");
-        let kept = folder.path().join("paths").join(source.strip_prefix("/").expect("absolute"));
+        let kept = directory.path().join("paths").join(source.strip_prefix("/").expect("absolute"));
         assert_eq!(find(&layout, source), BoardPath::ToMake(kept.clone()));
         fs::create_dir_all(&kept).expect("made");
         assert_eq!(find(&layout, source), BoardPath::There(kept));
-        assert_eq!(find(&layout, folder.path()), BoardPath::There(folder.path().into()));
+        assert_eq!(find(&layout, directory.path()), BoardPath::There(directory.path().into()));
     }
 
     #[test]

@@ -59,11 +59,11 @@ pub(crate) fn create(layout: &Layout, request: &ContainerRequest) -> Result<(), 
     }
     // Like Docker, create the working directory if it is missing.
     let directory = Path::new(&request.spec.directory);
-    in_root::make_folders(&request.rootfs, directory)
+    in_root::make_directories(&request.rootfs, directory)
         .map_err(|source| CreateError::File { path: directory.to_owned(), source })?;
     in_root::make_file(&request.rootfs, MARK)
         .map_err(|source| CreateError::File { path: request.rootfs.join(MARK), source })?;
-    for path in written.folders.iter().filter(|path| !path.exists()) {
+    for path in written.directories.iter().filter(|path| !path.exists()) {
         let failed = |source| CreateError::File { path: path.clone(), source };
         fs::create_dir_all(path).map_err(failed)?;
     }
@@ -111,7 +111,7 @@ fn write(
 
 /// Writes the files to mount into a container. The directory is private to root, and each file has
 /// its requested owner.
-fn put(folder: &Path, files: &[ContainerFile]) -> Result<(), CreateError> {
+fn put(directory: &Path, files: &[ContainerFile]) -> Result<(), CreateError> {
     if files.is_empty() {
         return Ok(());
     }
@@ -119,9 +119,9 @@ fn put(folder: &Path, files: &[ContainerFile]) -> Result<(), CreateError> {
         let path = path.to_owned();
         move |source| CreateError::File { path, source }
     };
-    fs::create_dir(folder).map_err(fail(folder))?;
+    fs::create_dir(directory).map_err(fail(directory))?;
     for (number, file) in files.iter().enumerate() {
-        let path = folder.join(number.to_string());
+        let path = directory.join(number.to_string());
         fs::write(&path, &*file.content).map_err(fail(&path))?;
         chown(&path, Some(file.user), Some(file.group)).map_err(fail(&path))?;
         // After `chown`, which clears the setuid and setgid bits.
@@ -132,10 +132,10 @@ fn put(folder: &Path, files: &[ContainerFile]) -> Result<(), CreateError> {
 
 /// Updates the files of a running container. Returns the marker file if the container still needs
 /// to be signalled, including for a change by an earlier daemon.
-pub(crate) fn renew_files(folder: &Path, files: &[ContainerFile]) -> io::Result<Option<PathBuf>> {
-    let mark = folder.join(UNTOLD);
+pub(crate) fn renew_files(directory: &Path, files: &[ContainerFile]) -> io::Result<Option<PathBuf>> {
+    let mark = directory.join(UNTOLD);
     for (number, file) in files.iter().enumerate() {
-        let path = folder.join(number.to_string());
+        let path = directory.join(number.to_string());
         if fs::read(&path)? != *file.content {
             fs::write(&mark, "")?;
             // Write in place, because the bind mount refers to this inode.

@@ -119,7 +119,7 @@ impl Hierarchies {
             let line = text.lines().find_map(|line| line.strip_prefix("oom_kill "))?;
             line.trim().parse::<u64>().ok()
         };
-        self.folders(cgroup)
+        self.directories(cgroup)
             .iter()
             .find_map(|path| {
                 count(path.join("memory.events")).or_else(|| count(path.join("memory.oom_control")))
@@ -135,7 +135,7 @@ impl Hierarchies {
     }
 
     /// A cgroup's directories in all hierarchies.
-    pub(crate) fn folders(&self, cgroup: &Path) -> Vec<PathBuf> {
+    pub(crate) fn directories(&self, cgroup: &Path) -> Vec<PathBuf> {
         self.mounts.iter().map(|mount| below(mount, cgroup)).collect()
     }
 
@@ -155,7 +155,7 @@ impl Hierarchies {
 
     /// Calls `action` with each PID in a cgroup and its descendants, in every hierarchy.
     fn visit_processes(&self, cgroup: &Path, mut action: impl FnMut(i32)) {
-        for directory in self.folders(cgroup) {
+        for directory in self.directories(cgroup) {
             visit(&directory, DEPTH, &mut |path| {
                 let text = fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default();
                 text.lines().filter_map(|line| line.parse().ok()).for_each(&mut action);

@@ -392,10 +392,10 @@ impl Supervisor {
         signal: i32,
     ) -> Result<(), CallError> {
         let id = id.into();
-        let folder = self.layout().files(id);
-        let failed = |source| CallError::File { path: folder.clone(), source };
+        let directory = self.layout().files(id);
+        let failed = |source| CallError::File { path: directory.clone(), source };
         // The files are on tmpfs, so this does not block.
-        let Some(mark) = bundle::renew_files(&folder, &files).map_err(failed)? else {
+        let Some(mark) = bundle::renew_files(&directory, &files).map_err(failed)? else {
             return Ok(());
         };
         self.signal(id, signal).await?;

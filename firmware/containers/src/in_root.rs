@@ -31,7 +31,7 @@ pub(crate) fn read(root: &Path, path: &Path, limit: u64) -> io::Result<Vec<u8>> 
 }
 
 /// Creates a directory and any missing parents below `root`.
-pub(crate) fn make_folders(root: &Path, path: &Path) -> io::Result<()> {
+pub(crate) fn make_directories(root: &Path, path: &Path) -> io::Result<()> {
     let (root, path) = (open_root(root)?, Path::new("/").join(path));
     if root.open_subpath(&path, OpenFlags::O_PATH | OpenFlags::O_DIRECTORY).is_ok() {
         return Ok(());
@@ -93,10 +93,10 @@ mod tests {
         symlink("/var", root.join("link")).unwrap();
         std::fs::create_dir(root.join("var")).unwrap();
         for _ in 0..2 {
-            make_folders(&root, Path::new("/link/new/er")).unwrap();
+            make_directories(&root, Path::new("/link/new/er")).unwrap();
             assert!(root.join("var/new/er").is_dir());
         }
-        make_folders(&root, Path::new("/missing/../../../made")).unwrap();
+        make_directories(&root, Path::new("/missing/../../../made")).unwrap();
         assert!(root.join("made").is_dir() && !base.path().join("made").exists());
         let missing = read(&root, Path::new("/nothing"), 1).unwrap_err();
         assert_eq!(missing.kind(), io::ErrorKind::NotFound);

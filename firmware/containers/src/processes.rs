@@ -82,14 +82,14 @@ impl Machine {
 }
 
 fn read(proc: &Path, pid: i32, machine: Machine) -> Option<Process> {
-    let folder = proc.join(pid.to_string());
-    let stat = fs::read(folder.join("stat")).ok()?;
+    let directory = proc.join(pid.to_string());
+    let stat = fs::read(directory.join("stat")).ok()?;
     let mut process = parse(&String::from_utf8_lossy(&stat), machine)?;
-    let command = fs::read(folder.join("cmdline")).unwrap_or_default();
+    let command = fs::read(directory.join("cmdline")).unwrap_or_default();
     process.command = command_line(&command, &process.name);
-    process.user = fs::metadata(&folder).map_or(0, |folder| {
+    process.user = fs::metadata(&directory).map_or(0, |directory| {
         use std::os::unix::fs::MetadataExt;
-        folder.uid()
+        directory.uid()
     });
     Some(process)
 }

@@ -42,16 +42,16 @@ pub struct QuotaError(#[from] io::Error);
 ///
 /// # Errors
 /// If their file system has no project quotas, or does not enforce them.
-pub async fn limit_size(folders: Vec<PathBuf>, bytes: u64) -> Result<(), QuotaError> {
+pub async fn limit_size(directories: Vec<PathBuf>, bytes: u64) -> Result<(), QuotaError> {
     if bytes > 0 {
-        bramble_threads::blocking(move || limit(&folders, bytes.max(LEAST))).await?;
+        bramble_threads::blocking(move || limit(&directories, bytes.max(LEAST))).await?;
     }
     Ok(())
 }
 
-fn limit(folders: &[PathBuf], bytes: u64) -> io::Result<()> {
-    let folders = folders.iter().map(File::open).collect::<io::Result<Vec<_>>>()?;
-    let Some(first) = folders.first() else { return Ok(()) };
+fn limit(directories: &[PathBuf], bytes: u64) -> io::Result<()> {
+    let directories = directories.iter().map(File::open).collect::<io::Result<Vec<_>>>()?;
+    let Some(first) = directories.first() else { return Ok(()) };
     // The inode number is unique while the directory exists, so no allocation state is needed.
     let project =
         OURS | u32::try_from(first.metadata()?.ino() % u64::from(OURS)).unwrap_or_default();
@@ -67,7 +67,7 @@ fn limit(folders: &[PathBuf], bytes: u64) -> io::Result<()> {
             quota.as_ptr(),
         )
     })?;
-    folders.iter().try_for_each(|folder| enter(folder, project))?;
+    directories.iter().try_for_each(|directory| enter(directory, project))?;
     let seen = fstatvfs(first)?;
     match seen.f_blocks.saturating_mul(seen.f_frsize) <= bytes {
         true => Ok(()),
@@ -75,10 +75,10 @@ fn limit(folders: &[PathBuf], bytes: u64) -> io::Result<()> {
     }
 }
 
-fn enter(folder: &File, project: u32) -> io::Result<()> {
+fn enter(directory: &File, project: u32) -> io::Result<()> {
     let ask = |request, attributes: &mut Attributes| {
         // SAFETY: both requests take one `struct fsxattr`.
-        Errno::result(unsafe { libc::ioctl(folder.as_raw_fd(), request, &raw mut *attributes) })
+        Errno::result(unsafe { libc::ioctl(directory.as_raw_fd(), request, &raw mut *attributes) })
     };
     let mut attributes = Attributes::default();
     ask(nix::request_code_read!(b'X', 31, size_of::<Attributes>()), &mut attributes)?;

@@ -16,7 +16,7 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::{
     Layout,
-    in_root::{make_folders, open_at},
+    in_root::{make_directories, open_at},
     runtime_spec::{Bind, RuntimeSpec},
 };
 
@@ -24,22 +24,22 @@ use crate::{
 #[derive(Debug)]
 pub struct ContainerRoot {
     /// The directory against which paths are resolved.
-    pub folder: OwnedFd,
+    pub directory: OwnedFd,
     /// Keeps the mount namespace for a stopped container alive.
     _mounts: Option<OwnedFd>,
 }
 
 impl From<OwnedFd> for ContainerRoot {
-    fn from(folder: OwnedFd) -> Self {
-        Self { folder, _mounts: None }
+    fn from(directory: OwnedFd) -> Self {
+        Self { directory, _mounts: None }
     }
 }
 
 /// The root of a running container whose PID 1 is `pid`.
 pub(crate) fn of_running(pid: u32) -> io::Result<ContainerRoot> {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let folder = rustix::fs::open(format!("/proc/{pid}/root"), flags, Mode::empty())?;
-    Ok(folder.into())
+    let directory = rustix::fs::open(format!("/proc/{pid}/root"), flags, Mode::empty())?;
+    Ok(directory.into())
 }
 
 /// The root of an exited container, reconstructed from its specification.
@@ -51,7 +51,7 @@ pub(crate) fn of_ended(layout: &Layout, id: ContainerId) -> io::Result<Container
 impl ContainerRoot {
     /// Opens a path with `O_PATH`. Symbolic links cannot escape the container.
     pub fn resolve(&self, path: &Path) -> io::Result<OwnedFd> {
-        open_at(format!("/proc/self/fd/{}/.", self.folder.as_raw_fd()).as_ref(), path, OFlags::PATH)
+        open_at(format!("/proc/self/fd/{}/.", self.directory.as_raw_fd()).as_ref(), path, OFlags::PATH)
     }
 
     /// The root of a stopped container, with `binds` mounted in a private mount namespace. Blocks.
@@ -70,10 +70,10 @@ fn mounted(root: &Path, binds: &[Bind]) -> io::Result<ContainerRoot> {
     unshare(CloneFlags::CLONE_NEWNS)?;
     let nothing = None::<&str>;
     mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_PRIVATE, nothing)?;
-    let folder = crate::in_root::directory(root)?;
+    let directory = crate::in_root::directory(root)?;
     for Bind { source, target, is_read_only } in binds {
         if source.is_dir() {
-            make_folders(root, Path::new(target))?;
+            make_directories(root, Path::new(target))?;
         }
         let place = match open_at(root, Path::new(target), OFlags::PATH) {
             // The mount point for a file does not exist until the container starts.
@@ -92,5 +92,5 @@ fn mounted(root: &Path, binds: &[Bind]) -> io::Result<ContainerRoot> {
         }
     }
     let mounts = fs::File::open("/proc/thread-self/ns/mnt")?;
-    Ok(ContainerRoot { folder, _mounts: Some(mounts.into()) })
+    Ok(ContainerRoot { directory, _mounts: Some(mounts.into()) })
 }

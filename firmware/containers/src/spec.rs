@@ -84,7 +84,7 @@ pub(crate) struct Written {
     /// Volumes that may have to be created.
     pub(crate) volumes: Vec<NewVolume>,
     /// Host directories to create.
-    pub(crate) folders: Vec<PathBuf>,
+    pub(crate) directories: Vec<PathBuf>,
 }
 
 /// Finds the errors in a request that depend on neither the image nor the node.
@@ -112,7 +112,7 @@ pub(crate) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Writt
         false => capabilities::effective(capabilities::own(), added, dropped)?,
     };
     let process = process::write(request, &hostname, capabilities)?;
-    let Mounts { entries, volumes, folders } = mounts::write(layout, request)?;
+    let Mounts { entries, volumes, directories } = mounts::write(layout, request)?;
     let files = names::files(spec, &hostname, &request.network)?;
     let mut config = SpecBuilder::default()
         .version("1.2.0")
@@ -124,7 +124,7 @@ pub(crate) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Writt
         .build()?;
     // In a shared UTS namespace, this would rename the namespace's owner.
     config.set_hostname((request.sharing.hostname == Namespace::Own).then_some(hostname));
-    Ok(Written { config: RuntimeSpec(config), order: order(request)?, files, volumes, folders })
+    Ok(Written { config: RuntimeSpec(config), order: order(request)?, files, volumes, directories })
 }
 
 /// The health check of a created container.

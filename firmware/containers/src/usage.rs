@@ -89,7 +89,7 @@ pub(crate) fn counters(layout: &Layout, ids: &[ContainerId]) -> BTreeMap<Contain
     let Ok(hierarchies) = Hierarchies::find() else { return BTreeMap::new() };
     let is_unified = cgroups::is_unified();
     let read = |id: &ContainerId| {
-        let files = Files(hierarchies.folders(&layout.container_cgroup(*id)));
+        let files = Files(hierarchies.directories(&layout.container_cgroup(*id)));
         Some((*id, files.counters(is_unified)?))
     };
     ids.iter().filter_map(read).collect()
@@ -98,8 +98,8 @@ pub(crate) fn counters(layout: &Layout, ids: &[ContainerId]) -> BTreeMap<Contain
 /// Samples a container whose PID 1 is `pid`.
 pub(crate) fn look(layout: &Layout, id: ContainerId, pid: u32) -> Usage {
     let cgroup = layout.container_cgroup(id);
-    let folders = Hierarchies::find().map(|all| all.folders(&cgroup)).unwrap_or_default();
-    let mut usage = Files(folders).usage(cgroups::is_unified());
+    let directories = Hierarchies::find().map(|all| all.directories(&cgroup)).unwrap_or_default();
+    let mut usage = Files(directories).usage(cgroups::is_unified());
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
     (usage.board_cpu, usage.processors) = board_cpu(&stat);
     let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
@@ -121,7 +121,7 @@ impl Files {
     fn read(&self, name: &str) -> String {
         self.0
             .iter()
-            .find_map(|folder| fs::read_to_string(folder.join(name)).ok())
+            .find_map(|directory| fs::read_to_string(directory.join(name)).ok())
             .unwrap_or_default()
     }
 
@@ -291,11 +291,11 @@ mod tests {
     use super::*;
 
     fn usage(files: &[(&str, &str)], is_unified: bool) -> Usage {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for (name, text) in files {
-            fs::write(folder.path().join(name), text).unwrap();
+            fs::write(directory.path().join(name), text).unwrap();
         }
-        Files(vec!["/proc/self/missing".into(), folder.path().to_owned()]).usage(is_unified)
+        Files(vec!["/proc/self/missing".into(), directory.path().to_owned()]).usage(is_unified)
     }
 
     #[test]

@@ -130,11 +130,11 @@ impl VolumeStore {
     /// All volumes, by name. A replicated volume counts only where it is mounted.
     pub async fn list(&self) -> Vec<Volume> {
         self.run(|layout| {
-            let folder = layout.volumes();
-            let mut names = volumes::names(&folder);
-            names.retain(|name| Backing::of(&folder.join(name)) != Backing::Unmounted);
+            let directory = layout.volumes();
+            let mut names = volumes::names(&directory);
+            names.retain(|name| Backing::of(&directory.join(name)) != Backing::Unmounted);
             names.sort_unstable();
-            names.iter().map(|name| read(&folder, name)).collect()
+            names.iter().map(|name| read(&directory, name)).collect()
         })
         .await
     }
@@ -143,11 +143,11 @@ impl VolumeStore {
     pub async fn find(&self, name: &str) -> Option<Volume> {
         let name = name.to_owned();
         self.run(move |layout| {
-            let folder = layout.volumes();
+            let directory = layout.volumes();
             let is_there = volumes::is_name(&name)
-                && folder.join(&name).exists()
-                && Backing::of(&folder.join(&name)) != Backing::Unmounted;
-            is_there.then(|| read(&folder, &name))
+                && directory.join(&name).exists()
+                && Backing::of(&directory.join(&name)) != Backing::Unmounted;
+            is_there.then(|| read(&directory, &name))
         })
         .await
     }
@@ -262,20 +262,20 @@ impl VolumeStore {
     }
 }
 
-fn read(folder: &Path, name: &str) -> Volume {
-    let home = folder.join(name);
+fn read(directory: &Path, name: &str) -> Volume {
+    let home = directory.join(name);
     let About { labels, options, created_at } = About::read(&home);
-    let (path, backup) = (volumes::data(folder, name), BackupRecord::read(&home));
-    let is_unused_copy = volumes::relocation::is_unused_copy(folder, name);
+    let (path, backup) = (volumes::data(directory, name), BackupRecord::read(&home));
+    let is_unused_copy = volumes::relocation::is_unused_copy(directory, name);
     Volume { name: name.to_owned(), labels, options, created_at, path, backup, is_unused_copy }
 }
 
 /// The volumes that a container mounts.
 pub(crate) fn mounted(layout: &Layout, id: ContainerId) -> BTreeSet<String> {
     let Ok(spec) = RuntimeSpec::load(layout, id) else { return BTreeSet::new() };
-    let folder = layout.volumes();
+    let directory = layout.volumes();
     let name = |bind: Bind| {
-        let below = bind.source.strip_prefix(&folder).ok()?;
+        let below = bind.source.strip_prefix(&directory).ok()?;
         Some(below.iter().next()?.to_str()?.to_owned())
     };
     spec.binds().filter_map(name).collect()
@@ -305,21 +305,21 @@ pub fn footprint(path: &Path, has_time: impl Fn() -> bool) -> u64 {
 }
 
 /// The total size of a directory's files, counting hard links once; `None` on timeout.
-fn size(folder: PathBuf, has_time: impl Fn() -> bool) -> Option<u64> {
-    let (mut folders, mut seen, mut bytes) = (vec![folder], BTreeSet::new(), 0);
-    while let Some(folder) = folders.pop() {
+fn size(directory: PathBuf, has_time: impl Fn() -> bool) -> Option<u64> {
+    let (mut directories, mut seen, mut bytes) = (vec![directory], BTreeSet::new(), 0);
+    while let Some(directory) = directories.pop() {
         if !has_time() {
             return None;
         }
         // Skip entries that are removed concurrently.
-        let entries = fs::read_dir(folder).into_iter().flatten();
+        let entries = fs::read_dir(directory).into_iter().flatten();
         let stats = entries.filter_map(|entry: io::Result<fs::DirEntry>| {
             let entry = entry.ok()?;
             Some((entry.metadata().ok()?, entry))
         });
         for (stat, entry) in stats {
             if stat.is_dir() {
-                folders.push(entry.path());
+                directories.push(entry.path());
             } else if stat.nlink() == 1 || seen.insert((stat.dev(), stat.ino())) {
                 bytes += stat.len();
             }

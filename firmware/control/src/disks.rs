@@ -137,7 +137,7 @@ pub async fn remove(control: &Control, name: String) -> Result<(), ControlError>
     };
     let refuse = |reason: String| Err(ControlError::Conflict(format!("{name} {reason}")));
     let is_on_it = |target: &String| match BackupTarget::parse(target) {
-        Some(BackupTarget::Folder(path)) => is_within(&path, &disk.path),
+        Some(BackupTarget::Directory(path)) => is_within(&path, &disk.path),
         Some(BackupTarget::Volume { name: volume, .. }) => volume == name,
         None => false,
     };

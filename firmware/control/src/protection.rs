@@ -126,7 +126,7 @@ fn checked_target(
     settings: BackupSettings,
 ) -> Result<BackupSettings, ControlError> {
     let target = settings.target.as_deref().and_then(BackupTarget::parse);
-    if let Some(BackupTarget::Folder(path)) = &target
+    if let Some(BackupTarget::Directory(path)) = &target
         && let Some((name, disk)) = state.disk_at(path)
         && let Some((_, host)) = &disk.node
     {

@@ -248,8 +248,8 @@ mod tests {
 
     #[test]
     fn the_certificate_is_reused_until_renewal_is_due() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("page");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("page");
         let shown =
             |year| DashboardCertificate::open_in_year(&path, "pi-1", year).unwrap().certificate();
         let first = shown(2026);

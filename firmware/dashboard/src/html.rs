@@ -213,8 +213,8 @@ const WAITING: &str = r#"<h1 id="waiting">Waiting for the cluster</h1>
 /// The commands to run after the download.
 fn commands(view: &View<'_>) -> String {
     let (host, port) = (escaped(view.host), view.port);
-    let create = |folder: &str, slash: &str| {
-        let file = |name: &str| format!("{folder}{slash}{name}.pem");
+    let create = |directory: &str, slash: &str| {
+        let file = |name: &str| format!("{directory}{slash}{name}.pem");
         format!(
             "docker context create bramble --docker \"host=tcp://{host}:{port},ca={},cert={},key={}\"",
             file("ca"),

@@ -62,8 +62,8 @@ impl Visit {
     }
 
     async fn with_api(world: &World, board: u8, api: axum::Router) -> Self {
-        let folder = tempfile::tempdir().expect("a directory");
-        let certificate = DashboardCertificate::kept_in(&folder.path().join("page"), "pi-1");
+        let directory = tempfile::tempdir().expect("a directory");
+        let certificate = DashboardCertificate::kept_in(&directory.path().join("page"), "pi-1");
         let certificate = certificate.expect("a certificate");
         let mut roots = RootCertStore::empty();
         roots.add(certificate.certificate()).expect("a CA");

@@ -174,9 +174,9 @@ impl Engine {
     pub fn logs(&self, id: Id, query: LogQuery) -> Result<LogReader, LogError> {
         let log = self.supervisor().layout().lasting_log(&id.to_string());
         // The directory is missing before the first run and after a reboot.
-        let folder = log.parent().unwrap_or(&log);
-        let made = std::fs::create_dir_all(folder);
-        made.map_err(|source| LogError::Read { path: folder.to_owned(), source })?;
+        let directory = log.parent().unwrap_or(&log);
+        let made = std::fs::create_dir_all(directory);
+        made.map_err(|source| LogError::Read { path: directory.to_owned(), source })?;
         let runs = self.get(id).is_ok_and(|it| !matches!(it.state.phase, Phase::Exited));
         LogReader::with_saved(
             self.supervisor().layout(),

@@ -66,7 +66,7 @@ impl Engine {
         self.runtime().remove_log(self.supervisor().layout().lasting_log(&name)).await;
         let log = self.supervisor().layout().lasting_logs().join(&name);
         let (unmounted, removed) =
-            tokio::join!(self.inner.runtime.images.unmount(&name), remove_folder(log));
+            tokio::join!(self.inner.runtime.images.unmount(&name), remove_directory(log));
         unmounted?;
         removed?;
         if with_volumes {
@@ -101,7 +101,7 @@ impl Engine {
     }
 }
 
-async fn remove_folder(folder: PathBuf) -> Result<(), EngineError> {
-    let removed = bramble_durable::if_exists(tokio::fs::remove_dir_all(&folder).await);
-    removed.map(drop).map_err(|source| EngineError::File { path: folder, source })
+async fn remove_directory(directory: PathBuf) -> Result<(), EngineError> {
+    let removed = bramble_durable::if_exists(tokio::fs::remove_dir_all(&directory).await);
+    removed.map(drop).map_err(|source| EngineError::File { path: directory, source })
 }

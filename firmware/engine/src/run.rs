@@ -117,7 +117,7 @@ impl Engine {
 
     async fn prepare_and_start(&self, container: &Container) -> Result<u32, EngineError> {
         let (id, run) = (container.id, container.state.run);
-        make_folders(self.supervisor().layout().clone(), container).await?;
+        make_directories(self.supervisor().layout().clone(), container).await?;
         let (rootfs, network) = tokio::join!(self.rootfs(id), self.network(container));
         let (network, rootfs) = (network?, rootfs?);
         let Container { config, host, .. } = container;
@@ -387,7 +387,7 @@ fn gone_is_fine(result: Result<(), CallError>) -> Result<(), EngineError> {
 
 /// Creates missing bind mount sources, as Docker does. An appliance's root is in memory, so there
 /// they are created on the data partition.
-async fn make_folders(layout: Layout, container: &Container) -> Result<(), EngineError> {
+async fn make_directories(layout: Layout, container: &Container) -> Result<(), EngineError> {
     let binds = container.mounts.iter().filter(|it| it.kind == MountType::Bind && it.is_made);
     let paths: Vec<String> = binds.map(|mount| mount.source.clone()).collect();
     blocking(move || {

@@ -27,24 +27,24 @@ const RECORD_BYTES: u64 = 8 * 1024 * 1024;
 /// The directory of records.
 #[derive(Debug, Clone)]
 pub(crate) struct Store {
-    folder: PathBuf,
+    directory: PathBuf,
     writing: Arc<Mutex<()>>,
 }
 
 /// Exclusive write access to the records. A write keeps the lock even if its caller is cancelled.
 pub(crate) struct Writer<'a> {
-    folder: &'a Path,
+    directory: &'a Path,
     guard: Arc<OwnedMutexGuard<()>>,
 }
 
 impl Store {
     /// Opens or creates the directory, and reads all records. Corrupt records are quarantined;
     /// unreadable ones and those of a later version are left in place.
-    pub(crate) fn open(folder: PathBuf) -> Result<(Self, Vec<Container>), EngineError> {
-        let fail = |source| EngineError::File { path: folder.clone(), source };
-        bramble_durable::create_dir_all(&folder).map_err(fail)?;
+    pub(crate) fn open(directory: PathBuf) -> Result<(Self, Vec<Container>), EngineError> {
+        let fail = |source| EngineError::File { path: directory.clone(), source };
+        bramble_durable::create_dir_all(&directory).map_err(fail)?;
         let mut containers = Vec::new();
-        for entry in fs::read_dir(&folder).map_err(fail)?.flatten() {
+        for entry in fs::read_dir(&directory).map_err(fail)?.flatten() {
             let path = entry.path();
             match path.extension().and_then(|extension| extension.to_str()) {
                 Some("json") => match read(&path) {
@@ -70,14 +70,14 @@ impl Store {
                 _ => drop(fs::remove_file(&path)),
             }
         }
-        Ok((Self { folder, writing: Arc::default() }, containers))
+        Ok((Self { directory, writing: Arc::default() }, containers))
     }
 
     /// Waits for earlier writes. Take the lock before changing a container in memory, so that its
     /// versions reach the disk in order.
     pub(crate) async fn lock(&self) -> Writer<'_> {
         let guard = Arc::new(Arc::clone(&self.writing).lock_owned().await);
-        Writer { folder: &self.folder, guard }
+        Writer { directory: &self.directory, guard }
     }
 }
 
@@ -104,7 +104,7 @@ impl Writer<'_> {
         id: Id,
         operation: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
     ) -> Result<(), EngineError> {
-        let path = self.folder.join(format!("{id}.json"));
+        let path = self.directory.join(format!("{id}.json"));
         let (target, guard) = (path.clone(), Arc::clone(&self.guard));
         let result = blocking(move || {
             let _guard = guard;
@@ -132,8 +132,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_record_round_trips_and_others_are_left_alone() {
-        let folder = tempfile::tempdir().unwrap();
-        let (store, none) = Store::open(folder.path().to_owned()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let (store, none) = Store::open(directory.path().to_owned()).unwrap();
         assert!(none.is_empty());
         let mut container =
             Container { id: Id::draw(), name: "web".into(), ..Container::default() };
@@ -141,21 +141,21 @@ mod tests {
         container.host.memory = 1 << 30;
         container.host.rest = serde_json::from_str(r#"{"BlkioWeight":300}"#).unwrap();
         store.lock().await.save(&container).await.unwrap();
-        let newer = folder.path().join("newer.json");
+        let newer = directory.path().join("newer.json");
         fs::write(&newer, r#"{"version":2,"container":{}}"#).unwrap();
-        fs::write(folder.path().join("cut.new"), "{").unwrap();
-        let (store, read) = Store::open(folder.path().to_owned()).unwrap();
+        fs::write(directory.path().join("cut.new"), "{").unwrap();
+        let (store, read) = Store::open(directory.path().to_owned()).unwrap();
         assert_eq!(read, [container.clone()]);
-        assert!(newer.exists() && !folder.path().join("cut.new").exists());
+        assert!(newer.exists() && !directory.path().join("cut.new").exists());
         store.lock().await.remove(container.id).await.unwrap();
         store.lock().await.remove(container.id).await.unwrap();
-        assert!(Store::open(folder.path().to_owned()).unwrap().1.is_empty());
+        assert!(Store::open(directory.path().to_owned()).unwrap().1.is_empty());
     }
 
     #[tokio::test]
     async fn concurrent_writes_to_one_record_all_succeed() {
-        let folder = tempfile::tempdir().unwrap();
-        let (store, _) = Store::open(folder.path().to_owned()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let (store, _) = Store::open(directory.path().to_owned()).unwrap();
         let id = Id::draw();
         let save = async |name: &str| {
             let container = Container { id, name: name.into(), ..Container::default() };
@@ -164,6 +164,6 @@ mod tests {
             }
         };
         tokio::join!(save("short"), save("a-much-longer-name"));
-        assert_eq!(Store::open(folder.path().to_owned()).unwrap().1.len(), 1);
+        assert_eq!(Store::open(directory.path().to_owned()).unwrap().1.len(), 1);
     }
 }

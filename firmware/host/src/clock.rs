@@ -130,8 +130,8 @@ mod tests {
 
     #[test]
     fn the_floor_is_the_latest_known_time() {
-        let folder = tempfile::tempdir().unwrap();
-        let (image, data) = (folder.path().join("image"), folder.path().join("data"));
+        let directory = tempfile::tempdir().unwrap();
+        let (image, data) = (directory.path().join("image"), directory.path().join("data"));
         fs::create_dir_all(&image).unwrap();
         fs::create_dir_all(&data).unwrap();
         let bare = floor(built_at(None), &image, &data);
@@ -146,12 +146,12 @@ mod tests {
 
     #[test]
     fn a_saved_time_is_the_next_floor() {
-        let folder = tempfile::tempdir().unwrap();
-        save(folder.path()).unwrap();
-        let saved = written(&folder.path().join(FILE)).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        save(directory.path()).unwrap();
+        let saved = written(&directory.path().join(FILE)).unwrap();
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
         assert!(now - saved < Duration::from_secs(60));
-        assert!(matches!(save(&folder.path().join("none")), Err(ClockError::Save { .. })));
+        assert!(matches!(save(&directory.path().join("none")), Err(ClockError::Save { .. })));
     }
 
     #[test]

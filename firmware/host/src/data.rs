@@ -347,23 +347,23 @@ pub(crate) fn read_superblock(partition: &Path) -> Option<Superblock> {
     Superblock::parse(&bytes)
 }
 
-fn grow_mounted(folder: &Path, blocks: u64) -> io::Result<()> {
+fn grow_mounted(directory: &Path, blocks: u64) -> io::Result<()> {
     let remount = |option| {
         let flags = FLAGS | MsFlags::MS_REMOUNT;
-        mount(None::<&str>, folder, None::<&str>, flags, Some(option))
+        mount(None::<&str>, directory, None::<&str>, flags, Some(option))
     };
     remount(GROWING)?;
-    let grown = File::open(folder).and_then(|root| ioctl::resize_ext4(root, blocks));
+    let grown = File::open(directory).and_then(|root| ioctl::resize_ext4(root, blocks));
     remount(LAZY)?;
     grown
 }
 
-fn mount_data(partition: &Path, folder: &Path) -> Result<(), Errno> {
+fn mount_data(partition: &Path, directory: &Path) -> Result<(), Errno> {
     // If this fails, the mount reports the error.
-    let _ = fs::create_dir_all(folder);
+    let _ = fs::create_dir_all(directory);
     let has_quotas = read_superblock(partition).is_some_and(|it| it.has_quotas);
     let options = format!("{OPTIONS},{LAZY}{}", if has_quotas { ",prjquota" } else { "" });
-    mount(Some(partition), folder, Some("ext4"), FLAGS, Some(options.as_str()))
+    mount(Some(partition), directory, Some("ext4"), FLAGS, Some(options.as_str()))
 }
 
 fn mount_memory(places: &Places, findings: &mut Findings) {

@@ -25,7 +25,7 @@ const SERIAL_NAMES: &str = "serial/by-id";
 /// This node's devices, sorted by path.
 pub fn devices(places: &Places) -> Vec<BoardDevice> {
     let kinds = ["char", "block"].map(|kind| places.sources.sys.join("dev").join(kind));
-    let entries = kinds.iter().flat_map(|folder| fs::read_dir(folder).into_iter().flatten());
+    let entries = kinds.iter().flat_map(|directory| fs::read_dir(directory).into_iter().flatten());
     let mut all: Vec<BoardDevice> =
         entries.flatten().filter_map(|entry| device(&entry.path())).collect();
     all.sort();
@@ -35,7 +35,7 @@ pub fn devices(places: &Places) -> Vec<BoardDevice> {
 
 /// Creates persistent device names and removes stale ones. For hosts without udev.
 pub fn link(places: &Places, devices: &[BoardDevice]) -> io::Result<()> {
-    let folder = places.dev.join(SERIAL_NAMES);
+    let directory = places.dev.join(SERIAL_NAMES);
     let names = devices.iter().flat_map(|device| {
         let file = |name: &String| Path::new(name).file_name().map(|name| name.to_owned());
         device.names.iter().filter_map(file).map(|name| (name, &device.path))
@@ -43,16 +43,16 @@ pub fn link(places: &Places, devices: &[BoardDevice]) -> io::Result<()> {
     let mut wanted = BTreeSet::new();
     for (name, path) in names {
         let Some(file) = path.strip_prefix("/dev/") else { continue };
-        let (link, target) = (folder.join(&name), Path::new("../..").join(file));
+        let (link, target) = (directory.join(&name), Path::new("../..").join(file));
         wanted.insert(name);
         if fs::read_link(&link).is_ok_and(|there| there == target) {
             continue;
         }
-        fs::create_dir_all(&folder)?;
+        fs::create_dir_all(&directory)?;
         let _ = fs::remove_file(&link);
         symlink(target, link)?;
     }
-    for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
+    for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
         if !wanted.contains(&entry.file_name()) {
             fs::remove_file(entry.path())?;
         }
@@ -62,38 +62,38 @@ pub fn link(places: &Places, devices: &[BoardDevice]) -> io::Result<()> {
 
 /// The device at a path such as `/sys/dev/char/188:0`; `None` for devices that every node has.
 fn device(number: &Path) -> Option<BoardDevice> {
-    let folder = fs::canonicalize(number).ok()?;
-    let event = text(&folder, "uevent")?;
+    let directory = fs::canonicalize(number).ok()?;
+    let event = text(&directory, "uevent")?;
     let name = event.lines().find_map(|line| line.strip_prefix("DEVNAME="))?;
     let path = format!("/dev/{name}");
     if BoardDevice::is_everywhere(&path) {
         return None;
     }
-    let usb_folder = above(&folder, "idVendor");
-    let usb = usb_folder.as_deref().and_then(usb);
+    let usb_directory = above(&directory, "idVendor");
+    let usb = usb_directory.as_deref().and_then(usb);
     if usb.as_ref().is_some_and(|usb| usb.vendor == HUB_VENDOR) {
         return None;
     }
     let is_serial = name.starts_with("ttyUSB") || name.starts_with("ttyACM");
-    let lasting = usb_folder.filter(|_| is_serial).and_then(|usb| serial_name(&folder, &usb));
+    let lasting = usb_directory.filter(|_| is_serial).and_then(|usb| serial_name(&directory, &usb));
     let names = lasting.map(|name| format!("/dev/{SERIAL_NAMES}/{name}"));
     Some(BoardDevice { path, names: names.into_iter().collect(), usb })
 }
 
 /// The nearest ancestor directory that contains `file`.
-fn above(folder: &Path, file: &str) -> Option<PathBuf> {
-    let found = folder.ancestors().find(|folder| folder.join(file).is_file());
+fn above(directory: &Path, file: &str) -> Option<PathBuf> {
+    let found = directory.ancestors().find(|directory| directory.join(file).is_file());
     found.map(Path::to_owned)
 }
 
-fn usb(folder: &Path) -> Option<UsbDevice> {
-    let number = |file| u16::from_str_radix(&text(folder, file)?, 16).ok();
-    let serial = text(folder, "serial").unwrap_or_default();
+fn usb(directory: &Path) -> Option<UsbDevice> {
+    let number = |file| u16::from_str_radix(&text(directory, file)?, 16).ok();
+    let serial = text(directory, "serial").unwrap_or_default();
     Some(UsbDevice { vendor: number("idVendor")?, product: number("idProduct")?, serial })
 }
 
 /// udev's name: manufacturer, product, serial number and interface.
-fn serial_name(folder: &Path, usb: &Path) -> Option<String> {
+fn serial_name(directory: &Path, usb: &Path) -> Option<String> {
     let word = |file: &str, number: &str| {
         let said = text(usb, file).filter(|text| !text.is_empty());
         said.or_else(|| text(usb, number)).map(|text| plain(&text))
@@ -103,8 +103,8 @@ fn serial_name(folder: &Path, usb: &Path) -> Option<String> {
     if let Some(serial) = text(usb, "serial").filter(|serial| !serial.is_empty()) {
         name = format!("{name}_{}", plain(&serial));
     }
-    let part = above(folder, "bInterfaceNumber").and_then(|it| text(&it, "bInterfaceNumber"))?;
-    let port = above(folder, "port_number").and_then(|it| text(&it, "port_number"));
+    let part = above(directory, "bInterfaceNumber").and_then(|it| text(&it, "bInterfaceNumber"))?;
+    let port = above(directory, "port_number").and_then(|it| text(&it, "port_number"));
     let port = port.map(|port| format!("-port{port}")).unwrap_or_default();
     Some(format!("{name}-if{part}{port}"))
 }
@@ -116,8 +116,8 @@ fn plain(text: &str) -> String {
     words.join("_").chars().map(|letter| if is_plain(letter) { letter } else { '_' }).collect()
 }
 
-fn text(folder: &Path, file: &str) -> Option<String> {
-    let bytes = fs::read(folder.join(file)).ok().filter(|bytes| bytes.len() <= TEXT_MAX)?;
+fn text(directory: &Path, file: &str) -> Option<String> {
+    let bytes = fs::read(directory.join(file)).ok().filter(|bytes| bytes.len() <= TEXT_MAX)?;
     Some(String::from_utf8_lossy(&bytes).trim().to_owned())
 }
 
@@ -130,10 +130,10 @@ mod tests {
     fn places(root: &Path) -> Places {
         let sys = root.join("sys");
         let stick = sys.join("devices/usb1/1-1");
-        let write = |folder: &Path, files: &[(&str, &str)]| {
-            fs::create_dir_all(folder).unwrap();
+        let write = |directory: &Path, files: &[(&str, &str)]| {
+            fs::create_dir_all(directory).unwrap();
             for (name, text) in files {
-                fs::write(folder.join(name), text).unwrap();
+                fs::write(directory.join(name), text).unwrap();
             }
         };
         write(

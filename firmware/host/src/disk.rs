@@ -35,7 +35,7 @@ const NO_CARD: &[&str] = &["loop", "ram", "zram", "dm-", "md", "sr", "fd", "nbd"
 pub struct Disk {
     name: String,
     device: PathBuf,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// A partition's position and size, in sectors.
@@ -60,7 +60,7 @@ impl Disk {
         Self {
             name: name.to_owned(),
             device: places.dev.join(name),
-            folder: places.sources.sys.join("block").join(name),
+            directory: places.sources.sys.join("block").join(name),
         }
     }
 
@@ -76,19 +76,19 @@ impl Disk {
 
     /// The disk's size in sectors.
     pub fn sectors(&self) -> Option<u64> {
-        number(&self.folder.join("size"))
+        number(&self.directory.join("size"))
     }
 
     /// Whether it is read-only, because of a write-protect switch or wear.
     pub fn is_read_only(&self) -> bool {
-        number(&self.folder.join("ro")).is_some_and(|value| value != 0)
+        number(&self.directory.join("ro")).is_some_and(|value| value != 0)
     }
 
     /// The kernel's extent of a partition.
     pub fn extent(&self, number_of_partition: u8) -> Option<Extent> {
-        let folder = self.folder.join(self.partition_name(number_of_partition));
-        let start = number(&folder.join("start"))?;
-        Some(Extent { start, length: number(&folder.join("size"))? })
+        let directory = self.directory.join(self.partition_name(number_of_partition));
+        let start = number(&directory.join("start"))?;
+        Some(Extent { start, length: number(&directory.join("size"))? })
     }
 
     /// Waits for the disk that booted, and calls `meanwhile` between polls. A card of another kind
@@ -127,8 +127,8 @@ impl Disk {
 
     /// All disks with Bramble's label, USB disks last.
     fn cards(places: &Places) -> Vec<Self> {
-        let Ok(folder) = fs::read_dir(places.sources.sys.join("block")) else { return Vec::new() };
-        let mut names: Vec<String> = folder
+        let Ok(directory) = fs::read_dir(places.sources.sys.join("block")) else { return Vec::new() };
+        let mut names: Vec<String> = directory
             .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
             .filter(|name| !NO_CARD.iter().any(|prefix| name.starts_with(prefix)))
             .take(DISKS_MAX)
@@ -191,12 +191,12 @@ mod tests {
         };
         fs::create_dir_all(&places.dev).unwrap();
         for (name, partition, label) in disks {
-            let folder = places.sources.sys.join("block").join(name);
-            fs::create_dir_all(folder.join(partition)).unwrap();
-            fs::write(folder.join("size"), "794624\n").unwrap();
-            fs::write(folder.join("ro"), "0\n").unwrap();
-            fs::write(folder.join(partition).join("start"), "8192\n").unwrap();
-            fs::write(folder.join(partition).join("size"), "131072\n").unwrap();
+            let directory = places.sources.sys.join("block").join(name);
+            fs::create_dir_all(directory.join(partition)).unwrap();
+            fs::write(directory.join("size"), "794624\n").unwrap();
+            fs::write(directory.join("ro"), "0\n").unwrap();
+            fs::write(directory.join(partition).join("start"), "8192\n").unwrap();
+            fs::write(directory.join(partition).join("size"), "131072\n").unwrap();
             fs::write(places.dev.join(partition), boot_sector(label, true)).unwrap();
         }
         (root, places)

@@ -50,7 +50,7 @@ impl Sign {
 /// A board's status LED.
 #[derive(Debug)]
 pub struct Led {
-    folder: PathBuf,
+    directory: PathBuf,
     shown: Option<Sign>,
 }
 
@@ -63,10 +63,10 @@ impl Led {
 
     /// Finds the LED that the profile names, or else the activity LED.
     pub fn find(sources: &Sources, profile: Option<&str>) -> Option<Self> {
-        let folder = sources.sys.join("class/leds");
+        let directory = sources.sys.join("class/leds");
         let names = profile.into_iter().chain(NAMES.iter().copied());
-        let found = names.map(|name| folder.join(name)).find(|path| path.exists())?;
-        Some(Self { folder: found, shown: None })
+        let found = names.map(|name| directory.join(name)).find(|path| path.exists())?;
+        Some(Self { directory: found, shown: None })
     }
 
     /// Shows a state. Repeating the current one does nothing, so that the blinking stays even.
@@ -77,7 +77,7 @@ impl Led {
         match sign.pattern() {
             Pattern::On => {
                 self.write("trigger", "none")?;
-                let brightest = fs::read_to_string(self.folder.join("max_brightness"));
+                let brightest = fs::read_to_string(self.directory.join("max_brightness"));
                 self.write("brightness", brightest.as_deref().map_or("1", str::trim))?;
             }
             Pattern::Blink(on, off) => {
@@ -92,7 +92,7 @@ impl Led {
     }
 
     fn write(&self, file: &str, value: &str) -> io::Result<()> {
-        fs::write(self.folder.join(file), value)
+        fs::write(self.directory.join(file), value)
     }
 }
 
@@ -103,9 +103,9 @@ mod tests {
     fn board(names: &[&str]) -> (tempfile::TempDir, Sources) {
         let sys = tempfile::tempdir().unwrap();
         for name in names {
-            let folder = sys.path().join("class/leds").join(name);
-            fs::create_dir_all(&folder).unwrap();
-            fs::write(folder.join("max_brightness"), "255\n").unwrap();
+            let directory = sys.path().join("class/leds").join(name);
+            fs::create_dir_all(&directory).unwrap();
+            fs::write(directory.join("max_brightness"), "255\n").unwrap();
         }
         let sources = Sources { sys: sys.path().to_owned(), ..Sources::default() };
         (sys, sources)
@@ -134,7 +134,7 @@ mod tests {
     fn the_profile_selects_the_led_and_a_board_may_have_none() {
         let (_sys, sources) = board(&["PWR", "ACT"]);
         let led = Led::find(&sources, Some("PWR")).unwrap();
-        assert!(led.folder.ends_with("PWR"));
+        assert!(led.directory.ends_with("PWR"));
         let (_sys, sources) = board(&[]);
         assert!(Led::find(&sources, Some("ACT")).is_none());
     }

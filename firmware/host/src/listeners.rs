@@ -61,8 +61,8 @@ fn listener(line: &str, protocol: PortProtocol) -> Option<Listener> {
 impl Listener {
     /// The name of the owning process; `None` if it has exited or the socket is the kernel's.
     pub fn program(&self, sources: &Sources) -> Option<String> {
-        let folder = holders(self.inode, sources).next()?;
-        let name = fs::read_to_string(folder.join("comm")).ok()?;
+        let directory = holders(self.inode, sources).next()?;
+        let name = fs::read_to_string(directory.join("comm")).ok()?;
         Some(name.trim().to_owned())
     }
 }
@@ -73,8 +73,8 @@ pub(crate) fn holders(inode: u64, sources: &Sources) -> impl Iterator<Item = Pat
     let processes = fs::read_dir(&sources.proc).into_iter().flatten().flatten();
     let processes = processes
         .filter(|entry| entry.file_name().to_str().is_some_and(|name| name.parse::<u32>().is_ok()));
-    processes.map(|entry| entry.path()).filter(move |folder| {
-        let files = fs::read_dir(folder.join("fd")).into_iter().flatten().flatten();
+    processes.map(|entry| entry.path()).filter(move |directory| {
+        let files = fs::read_dir(directory.join("fd")).into_iter().flatten().flatten();
         let mut targets = files.filter_map(|file| fs::read_link(file.path()).ok());
         targets.any(|target| target.as_os_str() == socket.as_str())
     })

@@ -55,7 +55,7 @@ const INDEX_BYTES_MAX: u64 = 16 << 20;
 #[derive(Debug)]
 pub struct Modules {
     places: Places,
-    folder: PathBuf,
+    directory: PathBuf,
     index: Index,
 }
 
@@ -63,10 +63,10 @@ pub struct Modules {
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// There are no modules for the running kernel.
-    #[error("the directory {} has no modules.dep", folder.display())]
+    #[error("the directory {} has no modules.dep", directory.display())]
     Index {
         /// The module directory.
-        folder: PathBuf,
+        directory: PathBuf,
         /// The cause.
         #[source]
         source: io::Error,
@@ -93,26 +93,26 @@ impl Modules {
     pub fn of_this_kernel(places: &Places) -> Result<Self, LoadError> {
         let release = fs::read_to_string(places.sources.proc.join("sys/kernel/osrelease"));
         let release = release.unwrap_or_default();
-        Self::of_folder(places, places.modules.join(release.trim()))
+        Self::of_directory(places, places.modules.join(release.trim()))
     }
 
     /// An empty index, which leaves only the built-in drivers.
     pub fn none(places: &Places) -> Self {
         let index = Index::default();
-        Self { places: places.clone(), folder: places.modules.clone(), index }
+        Self { places: places.clone(), directory: places.modules.clone(), index }
     }
 
-    fn of_folder(places: &Places, folder: PathBuf) -> Result<Self, LoadError> {
-        let dependencies = read(&folder.join("modules.dep"))
-            .map_err(|source| LoadError::Index { folder: folder.clone(), source })?;
-        let text = |name: &str| read(&folder.join(name)).unwrap_or_default();
+    fn of_directory(places: &Places, directory: PathBuf) -> Result<Self, LoadError> {
+        let dependencies = read(&directory.join("modules.dep"))
+            .map_err(|source| LoadError::Index { directory: directory.clone(), source })?;
+        let text = |name: &str| read(&directory.join(name)).unwrap_or_default();
         let index = Index::parse(
             &dependencies,
             &text("modules.alias"),
             &text("modules.softdep"),
             &text("modules.builtin"),
         );
-        Ok(Self { places: places.clone(), folder, index })
+        Ok(Self { places: places.clone(), directory, index })
     }
 
     /// Loads a module and its dependencies by name or alias. Returns the number of modules loaded.
@@ -153,7 +153,7 @@ impl Modules {
                 continue;
             }
             let parameters = parameters(&step.name, &self.places.command_line());
-            match insert(&self.folder.join(&step.path), parameters) {
+            match insert(&self.directory.join(&step.path), parameters) {
                 Ok(()) => loaded += 1,
                 // A soft dependency is optional.
                 Err(_) if step.is_soft => {}
@@ -166,11 +166,11 @@ impl Modules {
     /// Whether a module is live. One that is still initializing is not, and loading it again blocks
     /// until it is.
     fn is_loaded(&self, name: &str) -> bool {
-        let folder = self.places.sources.sys.join("module").join(alias::canonical(name));
-        match fs::read_to_string(folder.join("initstate")) {
+        let directory = self.places.sources.sys.join("module").join(alias::canonical(name));
+        match fs::read_to_string(directory.join("initstate")) {
             Ok(state) => state.trim() == "live",
             // Built-in modules have no `initstate`, and a directory only if they have parameters.
-            Err(_) => folder.exists(),
+            Err(_) => directory.exists(),
         }
     }
 }

@@ -56,7 +56,7 @@ impl NodeLog {
 
     /// The newest kernel panic saved in `data_dir`. Its lines carry the time at which it was saved.
     pub fn last_panic(data_dir: &Path) -> Self {
-        Self(Source::Panic(Some(data_dir.join(panics::FOLDER))))
+        Self(Source::Panic(Some(data_dir.join(panics::DIRECTORY))))
     }
 
     /// The lines added since the last call; all lines on the first. Does not wait for more.
@@ -110,7 +110,7 @@ mod tests {
     fn only_the_newest_panic_is_read() {
         let data = tempfile::tempdir().unwrap();
         assert_eq!(NodeLog::last_panic(data.path()).read().unwrap(), []);
-        let saved = data.path().join(panics::FOLDER);
+        let saved = data.path().join(panics::DIRECTORY);
         fs::create_dir(&saved).unwrap();
         for (name, text) in [
             ("0000000005-dmesg-ramoops-0", "old\n"),

@@ -12,7 +12,7 @@ use nix::mount::MsFlags;
 use crate::{Places, boot::mount_one, findings::Findings};
 
 /// The subdirectory of the data directory.
-pub(crate) const FOLDER: &str = "panics";
+pub(crate) const DIRECTORY: &str = "panics";
 /// Limits for one panic, which leaves a few records of a few kilobytes.
 const RECORDS_MAX: usize = 64;
 const RECORD_BYTES_MAX: u64 = 128 * 1024;
@@ -29,7 +29,7 @@ pub(crate) fn keep(places: &Places, findings: &mut Findings) {
     if mount_one("pstore", &store, flags, "").is_err() {
         return;
     }
-    match move_records(&store, &places.bramble().join(FOLDER)) {
+    match move_records(&store, &places.bramble().join(DIRECTORY)) {
         Ok(0) => {}
         Ok(count) => {
             findings.note(format!("{count} records"));
@@ -67,8 +67,8 @@ fn move_records(store: &Path, kept: &Path) -> io::Result<usize> {
     Ok(records.len())
 }
 
-fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    let paths = fs::read_dir(folder)?.map(|entry| entry.map(|entry| entry.path()));
+fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let paths = fs::read_dir(directory)?.map(|entry| entry.map(|entry| entry.path()));
     paths.filter(|path| path.as_ref().map_or(true, |path| path.is_file())).collect()
 }
 

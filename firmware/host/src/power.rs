@@ -109,12 +109,12 @@ fn seal(mount_point: &Path) {
     }
 }
 
-/// The mount points at and below `folders`, in unmount order.
-fn mounts_below(mountinfo: &str, folders: &[&Path]) -> Vec<PathBuf> {
+/// The mount points at and below `directories`, in unmount order.
+fn mounts_below(mountinfo: &str, directories: &[&Path]) -> Vec<PathBuf> {
     let points = mountinfo.lines().filter_map(|line| line.split(' ').nth(4));
     let mut points: Vec<PathBuf> = points
         .map(|point| PathBuf::from(unescape(point)))
-        .filter(|point| folders.iter().any(|folder| point.starts_with(folder)))
+        .filter(|point| directories.iter().any(|directory| point.starts_with(directory)))
         .take(MOUNTS_MAX)
         .collect();
     // Later mounts cover earlier ones.

@@ -105,8 +105,8 @@ mod tests {
 
     #[test]
     fn every_profile_file_is_compiled_in() {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../hardware");
-        let files = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../hardware");
+        let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
         let boards = files.filter(|path| {
             path.extension().is_some_and(|extension| extension == "toml")
                 && !path.ends_with("features.toml")

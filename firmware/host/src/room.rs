@@ -8,21 +8,21 @@ const NEARLY_FULL: u64 = 2 << 30;
 /// leaves the rest for cluster state.
 const FULL: u64 = 64 << 20;
 
-/// A warning if the disk that holds `folder` is low on space. It contains no figure, which would
+/// A warning if the disk that holds `directory` is low on space. It contains no figure, which would
 /// change constantly.
-pub fn shortage(folder: &Path) -> Option<&'static str> {
-    measure(folder).and_then(|(free, total)| judge(free, total))
+pub fn shortage(directory: &Path) -> Option<&'static str> {
+    measure(directory).and_then(|(free, total)| judge(free, total))
 }
 
-/// Whether the disk that holds `folder` is full. A disk that was full needs twice the minimum free
+/// Whether the disk that holds `directory` is full. A disk that was full needs twice the minimum free
 /// space, so that the result does not flap.
-pub fn is_full(folder: &Path, was_full: bool) -> bool {
-    measure(folder).is_some_and(|(free, total)| free < minimum(total) << u8::from(was_full))
+pub fn is_full(directory: &Path, was_full: bool) -> bool {
+    measure(directory).is_some_and(|(free, total)| free < minimum(total) << u8::from(was_full))
 }
 
 /// The free and the total bytes.
-fn measure(folder: &Path) -> Option<(u64, u64)> {
-    let space = rustix::fs::statvfs(folder).ok()?;
+fn measure(directory: &Path) -> Option<(u64, u64)> {
+    let space = rustix::fs::statvfs(directory).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
     Some((bytes(space.f_bavail), bytes(space.f_blocks)))
 }

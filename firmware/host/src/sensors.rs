@@ -89,8 +89,8 @@ impl Sensors {
 
 /// The CPU's thermal zone, or else the first one.
 fn find_thermometer(sources: &Sources) -> Option<PathBuf> {
-    let folder = fs::read_dir(sources.sys.join("class/thermal")).ok()?;
-    let mut zones: Vec<PathBuf> = folder
+    let directory = fs::read_dir(sources.sys.join("class/thermal")).ok()?;
+    let mut zones: Vec<PathBuf> = directory
         .filter_map(|entry| Some(entry.ok()?.path()))
         .filter(|path| path.join("temp").exists())
         .collect();

@@ -91,9 +91,9 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         fs::write(root.path().join("cmdline"), command_line).unwrap();
         if let Some(bytes) = partition {
-            let folder = root.path().join("device-tree/chosen/bootloader");
-            fs::create_dir_all(&folder).unwrap();
-            fs::write(folder.join("partition"), bytes).unwrap();
+            let directory = root.path().join("device-tree/chosen/bootloader");
+            fs::create_dir_all(&directory).unwrap();
+            fs::write(directory.join("partition"), bytes).unwrap();
         }
         let sources = Sources { proc: root.path().to_owned(), ..Sources::default() };
         let places = Places { sources, ..Places::default() };

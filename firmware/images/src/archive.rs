@@ -32,7 +32,7 @@ const TELL_EVERY_BYTES: u64 = 1 << 20;
 /// Maximum length of a chain of links.
 const LINK_HOPS: usize = 8;
 /// Where both OCI layouts and newer `docker save` archives keep their blobs.
-const BLOBS_FOLDER: &str = "blobs/sha256/";
+const BLOBS_DIRECTORY: &str = "blobs/sha256/";
 
 impl ImageStore {
     /// Loads all images from a `docker save` archive (legacy or OCI layout) or an OCI archive,
@@ -84,20 +84,20 @@ impl ImageStore {
 }
 
 /// Writes an OCI layout directory as a loadable archive. Blocks.
-pub fn archive_folder(folder: &Path, archive: impl Write) -> io::Result<()> {
+pub fn archive_directory(directory: &Path, archive: impl Write) -> io::Result<()> {
     let mut builder = tar::Builder::new(archive);
     builder.mode(tar::HeaderMode::Deterministic);
     for name in ["oci-layout", "index.json", "manifest.json"] {
-        let path = folder.join(name);
+        let path = directory.join(name);
         if path.is_file() {
             builder.append_path_with_name(path, name)?;
         }
     }
-    let blobs = folder.join("blobs/sha256");
+    let blobs = directory.join("blobs/sha256");
     let mut names = fs::read_dir(&blobs)?.collect::<io::Result<Vec<_>>>()?;
     names.sort_by_key(fs::DirEntry::file_name);
     for entry in names {
-        let name = Path::new(BLOBS_FOLDER).join(entry.file_name());
+        let name = Path::new(BLOBS_DIRECTORY).join(entry.file_name());
         builder.append_path_with_name(entry.path(), name)?;
     }
     builder.finish()
@@ -148,16 +148,16 @@ impl<'a> Files<'a> {
             let path =
                 plain(&entry.path).ok_or_else(|| LoadError::NotAFile { path: shown.clone() })?;
             match entry.kind {
-                EntryKind::Folder => {}
+                EntryKind::Directory => {}
                 EntryKind::File => self.spool(path, entry.size, &mut archive)?,
                 EntryKind::Symlink | EntryKind::HardLink => {
-                    let folder = match entry.kind {
+                    let directory = match entry.kind {
                         EntryKind::Symlink => {
-                            path.rsplit_once('/').map_or("", |(folder, _)| folder)
+                            path.rsplit_once('/').map_or("", |(directory, _)| directory)
                         }
                         _ => "",
                     };
-                    let target = [folder.as_bytes(), b"/", &entry.link].concat();
+                    let target = [directory.as_bytes(), b"/", &entry.link].concat();
                     let target = plain(&target).ok_or(LoadError::NotAFile { path: shown })?;
                     self.parts.insert(path, Part::Link(target));
                 }
@@ -253,7 +253,7 @@ impl<'a> Files<'a> {
             Some(Part::Spooled(blob)) => blob,
             _ => {
                 // A file that is named after the digest is a mismatch, not a missing blob.
-                let path = format!("{BLOBS_FOLDER}{}", digest.hex());
+                let path = format!("{BLOBS_DIRECTORY}{}", digest.hex());
                 return match self.find(&path) {
                     Ok((_, blob)) => {
                         let found = blob.digest();

@@ -127,8 +127,8 @@ impl BlobStore {
         for left in fs::read_dir(&incoming).into_iter().flatten().flatten() {
             fs::remove_file(left.path()).map_err(failed("empty", &incoming))?;
         }
-        for folder in ["blobs/sha256", "partial", "incoming"] {
-            let path = root.join(folder);
+        for directory in ["blobs/sha256", "partial", "incoming"] {
+            let path = root.join(directory);
             fs::DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
@@ -142,10 +142,10 @@ impl BlobStore {
 
     /// A blob's path, whether or not it exists.
     pub(super) fn path(&self, digest: Digest) -> PathBuf {
-        self.folder().join(digest.hex())
+        self.directory().join(digest.hex())
     }
 
-    fn folder(&self) -> PathBuf {
+    fn directory(&self) -> PathBuf {
         self.root.join("blobs/sha256")
     }
 
@@ -203,7 +203,7 @@ impl BlobStore {
             .open(&path)
             .map_err(failed("create", &path))?;
         let space = SpaceWatch::new(&path, self.limits.reserve_bytes);
-        let spool = Spool { path, folder: self.folder() };
+        let spool = Spool { path, directory: self.directory() };
         Ok(BlobWriter { spool, file, hasher: BackgroundHasher::new(), size: 0, space })
     }
 
@@ -221,11 +221,11 @@ impl BlobStore {
 
     /// Lists all blobs.
     pub(super) fn list(&self) -> Result<Vec<Digest>, BlobError> {
-        let folder = self.folder();
-        let entries = fs::read_dir(&folder).map_err(failed("list", &folder))?;
+        let directory = self.directory();
+        let entries = fs::read_dir(&directory).map_err(failed("list", &directory))?;
         let mut digests = Vec::new();
         for entry in entries {
-            let name = entry.map_err(failed("list", &folder))?.file_name();
+            let name = entry.map_err(failed("list", &directory))?.file_name();
             let text = format!("sha256:{}", name.to_string_lossy());
             digests.extend(text.parse::<Digest>());
         }
@@ -245,7 +245,7 @@ impl BlobStore {
 #[derive(Debug)]
 struct Spool {
     path: PathBuf,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Drop for Spool {
@@ -365,20 +365,20 @@ impl SpooledBlob {
     pub(super) fn keep(self) -> Result<Digest, BlobError> {
         let Self { spool, digest, .. } = self;
         let file = File::open(&spool.path).map_err(failed("open", &spool.path))?;
-        keep(&file, &spool.path, &spool.folder.join(digest.hex()))?;
+        keep(&file, &spool.path, &spool.directory.join(digest.hex()))?;
         Ok(digest)
     }
 
     /// Commits files that are already synced.
     pub(super) fn keep_written(files: Vec<Self>) -> Result<(), BlobError> {
-        let Some(folder) = files.first().map(|file| file.spool.folder.clone()) else {
+        let Some(directory) = files.first().map(|file| file.spool.directory.clone()) else {
             return Ok(());
         };
         for Self { spool, digest, .. } in files {
-            fs::rename(&spool.path, folder.join(digest.hex()))
+            fs::rename(&spool.path, directory.join(digest.hex()))
                 .map_err(failed("rename", &spool.path))?;
         }
-        bramble_durable::sync_directory(&folder).map_err(failed("write", &folder))
+        bramble_durable::sync_directory(&directory).map_err(failed("write", &directory))
     }
 }
 

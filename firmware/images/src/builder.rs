@@ -50,7 +50,7 @@ pub struct ImageBuilder {
 
 #[derive(Debug, Clone)]
 enum Node {
-    Folder { mode: u32 },
+    Directory { mode: u32 },
     File { content: FileContent, mode: u32 },
     Symlink { target: String },
 }
@@ -119,8 +119,8 @@ impl ImageBuilder {
     }
 
     /// Adds a directory.
-    pub fn folder(mut self, path: &str, mode: u32) -> Self {
-        self.add(path, Node::Folder { mode });
+    pub fn directory(mut self, path: &str, mode: u32) -> Self {
+        self.add(path, Node::Directory { mode });
         self
     }
 
@@ -224,8 +224,8 @@ impl ImageBuilder {
     fn add(&mut self, path: &str, node: Node) {
         let path = path.trim_matches('/');
         for (end, _) in path.match_indices('/') {
-            let folder = path[..end].to_owned();
-            self.entries.entry(folder).or_insert(Node::Folder { mode: 0o755 });
+            let directory = path[..end].to_owned();
+            self.entries.entry(directory).or_insert(Node::Directory { mode: 0o755 });
         }
         self.entries.insert(path.to_owned(), node);
     }
@@ -235,7 +235,7 @@ impl ImageBuilder {
         let mut tar = tar::Builder::new(archive);
         for (path, node) in &self.entries {
             match node {
-                Node::Folder { mode } => {
+                Node::Directory { mode } => {
                     let mut header = header(tar::EntryType::Directory, 0, *mode);
                     tar.append_data(&mut header, path, io::empty()).map_err(BuildError::Write)?;
                 }

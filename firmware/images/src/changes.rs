@@ -75,7 +75,7 @@ pub(super) fn archive_changes(
         path: Vec::new(),
         links: BTreeMap::new(),
     };
-    changes.folder(&root, 0)?;
+    changes.directory(&root, 0)?;
     let Changes { archive, entries, .. } = changes;
     archive.into_inner().and_then(|mut archive| archive.flush()).map_err(failed)?;
     Ok(entries)
@@ -93,27 +93,27 @@ struct Changes<'a, W: Write> {
 
 impl<W: Write> Changes<'_, W> {
     /// Archives a directory's contents.
-    fn folder(&mut self, folder: &OwnedFd, depth: usize) -> Result<(), ChangesError> {
+    fn directory(&mut self, directory: &OwnedFd, depth: usize) -> Result<(), ChangesError> {
         if depth > self.limits.depth {
             let what = "directory depth in a layer";
             return Err(OverLimit { what, limit: self.limits.depth as u64 }.into());
         }
-        let names = self.names(folder).map_err(|error| self.failed(error))?;
+        let names = self.names(directory).map_err(|error| self.failed(error))?;
         let length = self.path.len();
         for name in names {
             if length > 0 {
                 self.path.push(b'/');
             }
             self.path.extend_from_slice(&name);
-            self.entry(folder, &name, depth)?;
+            self.entry(directory, &name, depth)?;
             self.path.truncate(length);
         }
         Ok(())
     }
 
-    fn names(&self, folder: &OwnedFd) -> io::Result<Vec<Vec<u8>>> {
+    fn names(&self, directory: &OwnedFd) -> io::Result<Vec<Vec<u8>>> {
         let mut names = Vec::new();
-        let mut entries = Dir::read_from(folder)?;
+        let mut entries = Dir::read_from(directory)?;
         while let Some(entry) = entries.read() {
             let name = entry?.file_name().to_bytes().to_vec();
             if !matches!(name.as_slice(), b"." | b"..") {
@@ -150,7 +150,7 @@ impl<W: Write> Changes<'_, W> {
             self.links.insert(identity, self.path.clone());
         }
         match kind {
-            FileType::Directory => self.subfolder(parent, name, &stat, depth),
+            FileType::Directory => self.subdirectory(parent, name, &stat, depth),
             FileType::RegularFile => self.file(parent, name, &stat),
             FileType::Symlink => {
                 let target = readlinkat(parent, name, Vec::new());
@@ -169,24 +169,24 @@ impl<W: Write> Changes<'_, W> {
         }
     }
 
-    fn subfolder(
+    fn subdirectory(
         &mut self,
         parent: &OwnedFd,
         name: &[u8],
         stat: &Stat,
         depth: usize,
     ) -> Result<(), ChangesError> {
-        let folder = self.open(parent, name, OFlags::DIRECTORY)?;
-        let attributes = attributes(&folder).map_err(|error| self.failed(error))?;
+        let directory = self.open(parent, name, OFlags::DIRECTORY)?;
+        let attributes = attributes(&directory).map_err(|error| self.failed(error))?;
         self.append(&mut ustar(EntryType::Directory, stat), None, &attributes, None)?;
         let mut value = [0; 1];
-        if fgetxattr(&folder, OPAQUE, &mut value) == Ok(1) && value == *b"y" {
+        if fgetxattr(&directory, OPAQUE, &mut value) == Ok(1) && value == *b"y" {
             let length = self.path.len();
             self.path.push(b'/');
             self.marker(b".wh..wh..opq")?;
             self.path.truncate(length);
         }
-        self.folder(&folder, depth + 1)
+        self.directory(&directory, depth + 1)
     }
 
     fn file(&mut self, parent: &OwnedFd, name: &[u8], stat: &Stat) -> Result<(), ChangesError> {
@@ -226,8 +226,8 @@ impl<W: Write> Changes<'_, W> {
     ) -> Result<(), ChangesError> {
         self.entries += 1;
         let mut records: Vec<(&str, &[u8])> = Vec::new();
-        let is_folder = header.entry_type() == EntryType::Directory;
-        let path = if is_folder { [&self.path[..], b"/"].concat() } else { self.path.clone() };
+        let is_directory = header.entry_type() == EntryType::Directory;
+        let path = if is_directory { [&self.path[..], b"/"].concat() } else { self.path.clone() };
         if header.set_path(OsStr::from_bytes(&path)).is_err() {
             records.push(("path", &path));
             let shortened = &mut header.as_old_mut().name;
@@ -263,7 +263,7 @@ impl<W: Write> Changes<'_, W> {
             FileType::RegularFile => stat.st_size == 0,
             FileType::Directory => self
                 .open(parent, name, OFlags::DIRECTORY)
-                .is_ok_and(|folder| self.names(&folder).is_ok_and(|names| names.is_empty())),
+                .is_ok_and(|directory| self.names(&directory).is_ok_and(|names| names.is_empty())),
             _ => false,
         }
     }

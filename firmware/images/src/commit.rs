@@ -85,7 +85,7 @@ impl Inner {
         let gone = || CommitError::ImageGone { container: container.to_owned() };
         let base = self.draft(self.image(image).ok_or_else(gone)?.digest)?;
         base.needs().for_each(|digest| pins.add(digest));
-        let upper = self.folder.join("containers").join(container).join("upper");
+        let upper = self.directory.join("containers").join(container).join("upper");
         let layer = match self.archive_layer(&upper)? {
             Some(blob) => {
                 pins.add(blob.digest());

@@ -15,9 +15,9 @@ enum ContainerFile {
 }
 
 /// Loads the container records of a previous process.
-pub(super) fn read(folder: &Path) -> io::Result<Containers> {
+pub(super) fn read(directory: &Path) -> io::Result<Containers> {
     let mut containers = Containers::new();
-    for entry in fs::read_dir(folder.join("containers"))? {
+    for entry in fs::read_dir(directory.join("containers"))? {
         let entry = entry?;
         let file = match fs::read(entry.path().join("image")) {
             Ok(bytes) => postcard::from_bytes(&bytes).ok(),

@@ -50,11 +50,11 @@ impl ImageStore {
 
 impl Inner {
     fn differences(&self, container: &str) -> Result<Vec<Difference>, RootfsError> {
-        let upper = self.folder.join("containers").join(container).join("upper");
+        let upper = self.directory.join("containers").join(container).join("upper");
         let layers = self.layers_of(container).unwrap_or_default();
         let open = |path: &Path| {
-            let folder = rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty());
-            folder.map_err(|errno| RootfsError::Io {
+            let directory = rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty());
+            directory.map_err(|errno| RootfsError::Io {
                 action: "inspect",
                 path: path.to_owned(),
                 source: errno.into(),
@@ -116,8 +116,8 @@ impl Comparison {
             }
             path.push(b'/');
             path.extend_from_slice(name);
-            let folder = entries.fd()?;
-            let stat = match statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
+            let directory = entries.fd()?;
+            let stat = match statat(directory, name, AtFlags::SYMLINK_NOFOLLOW) {
                 Err(Errno::NOENT) => continue,
                 result => result?,
             };
@@ -125,7 +125,7 @@ impl Comparison {
             if is_directory(&stat)
                 && depth < DEPTH
                 && self.found.len() < DIFFERENCES
-                && let Ok(below) = open_directory(folder, name)
+                && let Ok(below) = open_directory(directory, name)
             {
                 levels.push((Dir::new(below)?, path.len()));
             }
@@ -145,7 +145,7 @@ impl Comparison {
             }
             None => DifferenceKind::Added,
             // An otherwise unchanged directory was copied up for its contents.
-            Some(former) if is_directory(stat) && is_same_folder(&former, stat) => {
+            Some(former) if is_directory(stat) && is_same_directory(&former, stat) => {
                 if (former.st_mtime, former.st_mtime_nsec) != (stat.st_mtime, stat.st_mtime_nsec) {
                     self.touched.insert(path.to_owned());
                 }
@@ -195,7 +195,7 @@ fn is_the_runtimes(path: &[u8], stat: &Stat) -> bool {
 }
 
 /// Whether a copied-up directory still has its mode and owner.
-fn is_same_folder(former: &Stat, stat: &Stat) -> bool {
+fn is_same_directory(former: &Stat, stat: &Stat) -> bool {
     is_directory(former)
         && former.st_mode == stat.st_mode
         && (former.st_uid, former.st_gid) == (stat.st_uid, stat.st_gid)
@@ -215,8 +215,8 @@ mod tests {
 
     #[test]
     fn changes_are_reported_as_in_docker() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |path: &str| folder.path().join(path);
+        let directory = tempfile::tempdir().unwrap();
+        let at = |path: &str| directory.path().join(path);
         for path in ["lower/etc/deep", "lower/same", "upper/etc/deep", "upper/same", "upper/new/in"]
         {
             fs::create_dir_all(at(path)).unwrap();
@@ -254,8 +254,8 @@ mod tests {
 
     #[test]
     fn runtime_mount_points_are_not_changes() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |path: &str| folder.path().join(path);
+        let directory = tempfile::tempdir().unwrap();
+        let at = |path: &str| directory.path().join(path);
         for path in ["lower/etc", "lower/srv", "upper/etc", "upper/srv"] {
             fs::create_dir_all(at(path)).unwrap();
             let time = std::time::SystemTime::now();

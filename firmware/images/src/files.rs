@@ -74,7 +74,7 @@ pub enum FilesError {
     },
     /// The extraction target is not a directory.
     #[error("{path} is not a directory")]
-    NotFolder {
+    NotDirectory {
         /// The path.
         path: String,
     },
@@ -126,21 +126,21 @@ impl Files {
     }
 
     /// The files below a host directory.
-    pub fn below(folder: &Path) -> Result<Self, FilesError> {
-        let opened = rustix::fs::open(folder, OFlags::PATH | OFlags::DIRECTORY, Mode::empty());
-        let shown = folder.to_string_lossy();
+    pub fn below(directory: &Path) -> Result<Self, FilesError> {
+        let opened = rustix::fs::open(directory, OFlags::PATH | OFlags::DIRECTORY, Mode::empty());
+        let shown = directory.to_string_lossy();
         opened.map(Self::new).map_err(|errno| failed(&shown, errno.into()))
     }
 
     /// The files of a volume. They are the administrator's own data, so their number is not
     /// limited.
-    pub fn of_volume(folder: &Path) -> Result<Self, FilesError> {
+    pub fn of_volume(directory: &Path) -> Result<Self, FilesError> {
         let bounds = Limits { layer_entries: u64::MAX, expansion: u64::MAX, ..Limits::default() };
         Ok(Self {
             limits: bounds,
             is_volume: true,
             hides_checkpoints: true,
-            ..Self::below(folder)?
+            ..Self::below(directory)?
         })
     }
 
@@ -211,18 +211,18 @@ impl Files {
     ) -> Result<Vec<String>, FilesError> {
         let found = self.find(&format!("{path}/."))?;
         if FileType::from_raw_mode(found.stat.st_mode) != FileType::Directory {
-            return Err(FilesError::NotFolder { path: path.to_owned() });
+            return Err(FilesError::NotDirectory { path: path.to_owned() });
         }
         // A whole volume is its own root, so every path that could be packed is short enough.
         let (root, inner) = match options.is_whole {
-            true => (open_directory(&found.folder, b".").map_err(io::Error::from), ""),
+            true => (open_directory(&found.directory, b".").map_err(io::Error::from), ""),
             false => (self.root.try_clone(), path),
         };
-        let folder = Location::parse(inner.as_bytes(), self.limits.depth).map_err(|error| {
+        let directory = Location::parse(inner.as_bytes(), self.limits.depth).map_err(|error| {
             FilesError::Entry { path: path.to_owned(), reason: error.to_string() }
         })?;
         let root = root.map_err(|source| failed(path, source))?;
-        unpack::unpack(root, &folder, archive, options, self)
+        unpack::unpack(root, &directory, archive, options, self)
     }
 
     /// Resolves a path to its parent directory, following links, and its name there.
@@ -242,12 +242,12 @@ impl Files {
         let open = |location: &Location| {
             open_in(&self.root, location.as_bytes(), flags, ResolveFlags::empty()).map_err(fail)
         };
-        let (folder, own_name) = match plain.name() {
+        let (directory, own_name) = match plain.name() {
             Some(own_name) if !is_followed => (open(&plain.parent())?, own_name),
             _ => (open(&plain)?, &b"."[..]),
         };
-        let stat = statat(&folder, own_name, AtFlags::SYMLINK_NOFOLLOW).map_err(fail)?;
-        Ok(Found { folder, own_name: own_name.to_vec(), name, stat })
+        let stat = statat(&directory, own_name, AtFlags::SYMLINK_NOFOLLOW).map_err(fail)?;
+        Ok(Found { directory, own_name: own_name.to_vec(), name, stat })
     }
 
     /// A link's resolved target, or its literal target if it dangles.
@@ -259,7 +259,7 @@ impl Files {
             Some(format!("/{}", target.strip_prefix(root).ok()?.display()))
         });
         inside.unwrap_or_else(|| {
-            let said = readlinkat(&found.folder, &found.own_name[..], Vec::new());
+            let said = readlinkat(&found.directory, &found.own_name[..], Vec::new());
             said.map(|said| said.to_string_lossy().into_owned()).unwrap_or_default()
         })
     }
@@ -268,7 +268,7 @@ impl Files {
 /// A resolved path.
 struct Found {
     /// The parent directory, or the directory itself.
-    folder: OwnedFd,
+    directory: OwnedFd,
     /// The name within that directory, or `.` for the directory itself.
     own_name: Vec<u8>,
     /// The last path component.

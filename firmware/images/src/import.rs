@@ -278,7 +278,7 @@ impl Inner {
             return Ok(budget);
         }
         let (file, _) = self.blobs.open_blob(blob, None)?;
-        let workshop = self.folder.join("unpacking").join(layer.hex());
+        let workshop = self.directory.join("unpacking").join(layer.hex());
         let tree = workshop.join("tree");
         let failed = |path: &Path| {
             let path = path.to_owned();
@@ -294,7 +294,7 @@ impl Inner {
                     || (lower.was_consulted() && restrict_to_stack(&tree, chain).is_err());
                 let path = if is_separate { inheriting } else { path };
                 fs::rename(&tree, &path)
-                    .and_then(|()| bramble_durable::sync_directory(&self.folder.join("layers")))
+                    .and_then(|()| bramble_durable::sync_directory(&self.directory.join("layers")))
                     .map_err(failed(&path))?;
                 Ok(budget)
             });
@@ -323,6 +323,6 @@ impl Inner {
 
     /// A layer's permanent directory.
     pub(super) fn kept_layer_path(&self, layer: Digest) -> PathBuf {
-        self.folder.join("layers").join(layer.hex())
+        self.directory.join("layers").join(layer.hex())
     }
 }

@@ -134,14 +134,14 @@ mod tests {
 
     #[test]
     fn the_index_round_trips() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("index");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("index");
         assert_eq!(read(&path).unwrap(), BTreeMap::new());
         let images =
             BTreeMap::from([1, 9].map(|byte| (Digest::from_bytes([byte; 32]), image(byte))));
         write(&path, &images).unwrap();
         assert_eq!(read(&path).unwrap(), images);
-        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 
     #[test]
@@ -171,8 +171,8 @@ mod tests {
 
     #[test]
     fn a_corrupt_index_is_an_error_and_is_left_unchanged() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("index");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("index");
         std::fs::write(&path, [7, 7, 7]).unwrap();
         assert!(read(&path).unwrap_err().to_string().contains("corrupt"));
         assert_eq!(std::fs::read(&path).unwrap(), [7, 7, 7]);

@@ -72,7 +72,7 @@ impl Inner {
         if shared.is_dir() {
             return shared;
         }
-        let entries = fs::read_dir(self.folder.join("layers")).into_iter().flatten().flatten();
+        let entries = fs::read_dir(self.directory.join("layers")).into_iter().flatten().flatten();
         let found =
             entries.map(|entry| entry.path()).find(|path| path.file_stem() == shared.file_name());
         found.unwrap_or(shared)

@@ -88,7 +88,7 @@ mod upload;
 mod usage;
 mod workbench;
 
-pub use archive::archive_folder;
+pub use archive::archive_directory;
 pub use blobs::{BlobError, digest_of};
 pub use builder::{BuildError, FileContent, ImageBuilder};
 pub use changes::ChangesError;

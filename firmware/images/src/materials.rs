@@ -82,27 +82,27 @@ impl Workbench {
     ///
     /// # Errors
     /// Fails on a file system error.
-    pub fn folder(&self) -> Result<PathBuf, MaterialError> {
+    pub fn directory(&self) -> Result<PathBuf, MaterialError> {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         // It needs its own parent, because unpacking moves replaced entries beside it.
-        let workshop = self.store.folder.join("unpacking").join(format!("files-{number}"));
-        let folder = workshop.join("files");
-        let failed = |source| MaterialError::Io { path: folder.clone(), source };
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder).map_err(failed)?;
-        self.folders.lock().unwrap_or_else(PoisonError::into_inner).push(workshop);
-        Ok(folder)
+        let workshop = self.store.directory.join("unpacking").join(format!("files-{number}"));
+        let directory = workshop.join("files");
+        let failed = |source| MaterialError::Io { path: directory.clone(), source };
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(failed)?;
+        self.directories.lock().unwrap_or_else(PoisonError::into_inner).push(workshop);
+        Ok(directory)
     }
 
     /// Returns a named cache directory that persists across builds. Only builds use its content.
     ///
     /// # Errors
     /// Fails on a file system error.
-    pub fn cache_folder(&self, name: &str) -> Result<PathBuf, MaterialError> {
-        let folder = self.store.folder.join("caches").join(name);
-        let failed = |source| MaterialError::Io { path: folder.clone(), source };
-        fs::create_dir_all(&folder).map_err(failed)?;
-        Ok(folder)
+    pub fn cache_directory(&self, name: &str) -> Result<PathBuf, MaterialError> {
+        let directory = self.store.directory.join("caches").join(name);
+        let failed = |source| MaterialError::Io { path: directory.clone(), source };
+        fs::create_dir_all(&directory).map_err(failed)?;
+        Ok(directory)
     }
 
     /// Unpacks an archive, compressed or not, into a new directory.
@@ -131,13 +131,13 @@ impl Workbench {
         let (name, address) = (name.to_owned(), address.to_owned());
         self.blocking(move |bench| {
             let failed = |source| DownloadError::Unreachable { address: address.clone(), source };
-            let folder = bench.folder().map_err(|error| failed(io::Error::other(error)))?;
-            let path = folder.join(name);
+            let directory = bench.directory().map_err(|error| failed(io::Error::other(error)))?;
+            let path = directory.join(name);
             bench.write_file(&path, body).map_err(failed)?;
             // Without Last-Modified, the epoch keeps the result reproducible.
             let time = modified.map_or(SystemTime::UNIX_EPOCH, SystemTime::from);
             File::open(&path).and_then(|file| file.set_modified(time)).map_err(failed)?;
-            Ok(folder)
+            Ok(directory)
         })
         .await
     }
@@ -183,10 +183,10 @@ impl Workbench {
     /// Removes the build's own directories.
     pub async fn clean(self: &Arc<Self>) {
         self.blocking(|bench| {
-            let folders =
-                std::mem::take(&mut *bench.folders.lock().unwrap_or_else(PoisonError::into_inner));
-            for folder in folders {
-                if let Err(error) = bench.store.trash.discard(&folder) {
+            let directories =
+                std::mem::take(&mut *bench.directories.lock().unwrap_or_else(PoisonError::into_inner));
+            for directory in directories {
+                if let Err(error) = bench.store.trash.discard(&directory) {
                     tracing::warn!(%error, "failed to remove a build's files; they will be removed at the next start");
                 }
             }
@@ -195,11 +195,11 @@ impl Workbench {
     }
 
     fn unpack_into_new(&self, archive: impl Read) -> Result<PathBuf, MaterialError> {
-        let folder = self.folder()?;
+        let directory = self.directory()?;
         let limits = &self.store.limits;
         let unpacker =
-            Unpacker::new(Digest::default(), Some(&folder), limits, limits.unpacked_bytes)?;
+            Unpacker::new(Digest::default(), Some(&directory), limits, limits.unpacked_bytes)?;
         unpacker.unpack_files(archive)?;
-        Ok(folder)
+        Ok(directory)
     }
 }

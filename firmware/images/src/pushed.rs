@@ -54,8 +54,8 @@ mod tests {
 
     #[test]
     fn the_artifact_index_round_trips_and_its_encoding_is_frozen() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("pushed");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("pushed");
         assert_eq!(Pushed::read(&path).unwrap(), Pushed::default());
         let digest = Digest::from_bytes([1; 32]);
         let artifact = Artifact {

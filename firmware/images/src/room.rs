@@ -61,7 +61,7 @@ impl ImageStore {
 
     /// The free space on the store's disk, in bytes.
     pub fn free_bytes(&self) -> std::io::Result<u64> {
-        let stat = rustix::fs::statvfs(&self.inner.folder)?;
+        let stat = rustix::fs::statvfs(&self.inner.directory)?;
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 

@@ -89,19 +89,19 @@ impl ImageStore {
 
     /// The directories that receive a container's writes. overlayfs stages files in `work`.
     pub fn written_to(&self, container: &str) -> Vec<PathBuf> {
-        let folder = self.inner.folder.join("containers").join(container);
-        ["upper", "work", "work/work"].map(|name| folder.join(name)).into()
+        let directory = self.inner.directory.join("containers").join(container);
+        ["upper", "work", "work/work"].map(|name| directory.join(name)).into()
     }
 
     /// The approximate size of a container's writable layer in bytes.
     pub async fn written(&self, container: &str) -> u64 {
-        let upper = self.inner.folder.join("containers").join(container).join("upper");
+        let upper = self.inner.directory.join("containers").join(container).join("upper");
         let counted = bramble_threads::spawn_blocking(move || {
-            let (mut folders, mut bytes) = (vec![upper], 0_u64);
-            while let Some(folder) = folders.pop() {
-                for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            let (mut directories, mut bytes) = (vec![upper], 0_u64);
+            while let Some(directory) = directories.pop() {
+                for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
                     match entry.metadata() {
-                        Ok(metadata) if metadata.is_dir() => folders.push(entry.path()),
+                        Ok(metadata) if metadata.is_dir() => directories.push(entry.path()),
                         Ok(metadata) => bytes = bytes.saturating_add(metadata.len()),
                         // Deleted concurrently.
                         Err(_) => {}
@@ -123,8 +123,8 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Rootfs
     move |source| RootfsError::Io { action, path: path.to_owned(), source }
 }
 
-fn has_directories(folder: &Path) -> bool {
-    ["upper", "work", "rootfs"].iter().all(|name| folder.join(name).is_dir())
+fn has_directories(directory: &Path) -> bool {
+    ["upper", "work", "rootfs"].iter().all(|name| directory.join(name).is_dir())
 }
 
 impl Inner {
@@ -137,14 +137,14 @@ impl Inner {
         check_id(container)?;
         let lock = self.lock(digest_of(container.as_bytes()));
         let _alone = lock.lock().unwrap_or_else(PoisonError::into_inner);
-        let folder = self.folder.join("containers").join(container);
-        let rootfs = folder.join("rootfs");
+        let directory = self.directory.join("containers").join(container);
+        let rootfs = directory.join("rootfs");
         if is_mount_point(&rootfs).map_err(failed("inspect", &rootfs))? {
             return Ok(rootfs);
         }
-        if is_kept && let Some(layers) = self.layers_below(container, &folder) {
+        if is_kept && let Some(layers) = self.layers_below(container, &directory) {
             let _in_place = self.settling.read().unwrap_or_else(PoisonError::into_inner);
-            self.mount_on(&layers, &folder, true)?;
+            self.mount_on(&layers, &directory, true)?;
             return Ok(rootfs);
         }
         let has_record = self.image_of(container) == Some(digest);
@@ -152,16 +152,16 @@ impl Inner {
             self.use_image(container, digest).ok_or(RootfsError::UnknownImage { digest })?;
         let ensured = self.ensure_layers(image.manifest, &image.layers);
         // An existing container keeps its writable layer when its record or a layer was lost.
-        if is_kept && has_directories(&folder) {
+        if is_kept && has_directories(&directory) {
             ensured?;
-            let file = folder.join("image");
+            let file = directory.join("image");
             if !has_record {
                 bramble_durable::corruption::report(&file, "it was rebuilt and no data was lost");
                 containers::write(&file, digest, &image.layers, true)
                     .map_err(failed("write", &file))?;
             }
             let _in_place = self.settling.read().unwrap_or_else(PoisonError::into_inner);
-            self.mount_on(&image.layers, &folder, true)?;
+            self.mount_on(&image.layers, &directory, true)?;
             return Ok(rootfs);
         }
         self.mount_or_clean(container, digest, &image.layers, ensured, is_kept)
@@ -189,12 +189,12 @@ impl Inner {
         ensured: Result<(), RootfsError>,
         is_kept: bool,
     ) -> Result<PathBuf, RootfsError> {
-        let folder = self.folder.join("containers").join(container);
-        let rootfs = folder.join("rootfs");
+        let directory = self.directory.join("containers").join(container);
+        let rootfs = directory.join("rootfs");
         let result = ensured.and_then(|()| {
-            self.make_folders(&folder, image, layers, is_kept)?;
+            self.make_directories(&directory, image, layers, is_kept)?;
             let _in_place = self.settling.read().unwrap_or_else(PoisonError::into_inner);
-            self.mount_on(layers, &folder, is_kept)
+            self.mount_on(layers, &directory, is_kept)
         });
         if let Err(error) = result {
             if let Err(left) = self.unmount_locked(container) {
@@ -210,20 +210,20 @@ impl Inner {
     }
 
     /// The layers of a previously mounted container, if its directories and layers are intact.
-    fn layers_below(&self, container: &str, folder: &Path) -> Option<Vec<Digest>> {
+    fn layers_below(&self, container: &str, directory: &Path) -> Option<Vec<Digest>> {
         let layers = self.layers_of(container)?;
-        let is_whole = has_directories(folder) && self.is_unpacked(&layers);
+        let is_whole = has_directories(directory) && self.is_unpacked(&layers);
         is_whole.then_some(layers)
     }
 
-    fn mount_on(&self, layers: &[Digest], folder: &Path, lasts: bool) -> Result<(), RootfsError> {
-        let rootfs = folder.join("rootfs");
+    fn mount_on(&self, layers: &[Digest], directory: &Path, lasts: bool) -> Result<(), RootfsError> {
+        let rootfs = directory.join("rootfs");
         // overlayfs takes the topmost layer first and rejects duplicates. A lower copy of a layer
         // is completely hidden by the upper one.
         let mut seen = BTreeSet::new();
         let layers = self.layer_paths(layers).into_iter().rev();
         let layers: Vec<_> = layers.filter(|layer| seen.insert(layer.clone())).collect();
-        overlay::mount(&layers, &folder.join("upper"), &folder.join("work"), &rootfs, lasts)
+        overlay::mount(&layers, &directory.join("upper"), &directory.join("work"), &rootfs, lasts)
             .map_err(failed("mount", &rootfs))
     }
 
@@ -252,21 +252,21 @@ impl Inner {
     }
 
     /// Creates a container's directories, replacing any with the same ID.
-    fn make_folders(
+    fn make_directories(
         &self,
-        folder: &Path,
+        directory: &Path,
         image: Digest,
         layers: &[Digest],
         is_kept: bool,
     ) -> Result<(), RootfsError> {
-        self.trash.discard(folder).map_err(failed("remove", folder))?;
+        self.trash.discard(directory).map_err(failed("remove", directory))?;
         let mut builder = fs::DirBuilder::new();
         builder.mode(0o700);
-        builder.create(folder).map_err(failed("create", folder))?;
-        let file = folder.join("image");
+        builder.create(directory).map_err(failed("create", directory))?;
+        let file = directory.join("image");
         containers::write(&file, image, layers, is_kept).map_err(failed("write", &file))?;
         for name in ["upper", "work", "rootfs"] {
-            let path = folder.join(name);
+            let path = directory.join(name);
             fs::create_dir(&path).map_err(failed("create", &path))?;
             // The upper directory's mode is that of the container's `/`, whatever our umask is.
             let mode = fs::Permissions::from_mode(0o755);
@@ -277,7 +277,7 @@ impl Inner {
 
     /// Unmounts a container's root file system but keeps its writable layer. Blocks.
     pub(super) fn detach(&self, container: &str) -> Result<(), RootfsError> {
-        let rootfs = self.folder.join("containers").join(container).join("rootfs");
+        let rootfs = self.directory.join("containers").join(container).join("rootfs");
         detach(&rootfs).map_err(failed("unmount", &rootfs))
     }
 
@@ -289,9 +289,9 @@ impl Inner {
     }
 
     fn unmount_locked(&self, container: &str) -> Result<(), RootfsError> {
-        let folder = self.folder.join("containers").join(container);
+        let directory = self.directory.join("containers").join(container);
         self.detach(container)?;
-        self.trash.discard(&folder).map_err(failed("remove", &folder))?;
+        self.trash.discard(&directory).map_err(failed("remove", &directory))?;
         if let Some(image) = self.image_of(container) {
             self.note_use(image);
         }

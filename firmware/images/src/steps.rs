@@ -53,7 +53,7 @@ impl ImageStore {
 
 impl Inner {
     fn step_path(&self, step: Digest) -> PathBuf {
-        self.folder.join("steps").join(step.hex())
+        self.directory.join("steps").join(step.hex())
     }
 
     /// Returns a step's cached result. Blocks.
@@ -123,7 +123,7 @@ impl Inner {
 
     /// All steps on disk, least recently used first.
     fn steps_by_age(&self) -> Vec<(SystemTime, Digest)> {
-        let entries = fs::read_dir(self.folder.join("steps")).into_iter().flatten().flatten();
+        let entries = fs::read_dir(self.directory.join("steps")).into_iter().flatten().flatten();
         let mut steps: Vec<_> = entries
             .filter_map(|entry| {
                 let name = format!("sha256:{}", entry.file_name().to_string_lossy());

@@ -42,7 +42,7 @@ const SHORT_ID_DIGITS: usize = 4;
 #[derive(Debug, Clone)]
 pub struct ImageStoreOptions {
     /// A directory dedicated to the store.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// Size and count limits.
     pub limits: Limits,
     /// The node's platform.
@@ -52,10 +52,10 @@ pub struct ImageStoreOptions {
 }
 
 impl ImageStoreOptions {
-    /// A store in `folder` with the default limits, for the machine that it runs on.
-    pub fn new(folder: impl Into<PathBuf>) -> Self {
+    /// A store in `directory` with the default limits, for the machine that it runs on.
+    pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self {
-            folder: folder.into(),
+            directory: directory.into(),
             limits: Limits::default(),
             platform: native_platform(),
             registries: Registries::default(),
@@ -71,7 +71,7 @@ pub struct ImageStore {
 
 #[derive(Debug)]
 pub(super) struct Inner {
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     pub(super) limits: Arc<Limits>,
     pub(super) platform: Platform,
     pub(super) registries: Registries,
@@ -171,17 +171,17 @@ pub enum ChangeImageError {
 impl ImageStore {
     /// Opens a store and deletes a previous process's unfinished work. Blocks.
     pub fn open(options: ImageStoreOptions) -> Result<Self, OpenStoreError> {
-        let ImageStoreOptions { folder, limits, platform, registries } = options;
+        let ImageStoreOptions { directory, limits, platform, registries } = options;
         let failed = |path: &Path| {
             let path = path.to_owned();
             move |source| OpenStoreError::Io { path, source }
         };
-        fs::create_dir_all(&folder).map_err(failed(&folder))?;
+        fs::create_dir_all(&directory).map_err(failed(&directory))?;
         let limits = Arc::new(limits);
-        let blobs = BlobStore::open(&folder, Arc::clone(&limits))?;
-        let trash = folder.join("trash");
+        let blobs = BlobStore::open(&directory, Arc::clone(&limits))?;
+        let trash = directory.join("trash");
         let trash = Trash::open(&trash).map_err(failed(&trash))?;
-        for under_way in ["unpacking", "making"].map(|name| folder.join(name)) {
+        for under_way in ["unpacking", "making"].map(|name| directory.join(name)) {
             // Keep the directory, because a full disk could not recreate it.
             for left in fs::read_dir(&under_way).into_iter().flatten().flatten() {
                 trash.discard(&left.path()).map_err(failed(&under_way))?;
@@ -189,18 +189,18 @@ impl ImageStore {
         }
         for name in ["unpacking", "making", "layers", "containers", "steps"] {
             use std::os::unix::fs::DirBuilderExt;
-            let path = folder.join(name);
+            let path = directory.join(name);
             // Private, because layers contain untrusted setuid programs and device nodes.
             let mut builder = fs::DirBuilder::new();
             builder.recursive(true).mode(0o700).create(&path).map_err(failed(&path))?;
         }
-        let containers = containers::read(&folder).map_err(failed(&folder))?;
-        let images = index::read(&folder.join("index"))?;
+        let containers = containers::read(&directory).map_err(failed(&directory))?;
+        let images = index::read(&directory.join("index"))?;
         images.values().for_each(|image| verification::report_corrupt_blobs(&blobs, image));
-        let pushed = Pushed::read(&folder.join("pushed"))?;
+        let pushed = Pushed::read(&directory.join("pushed"))?;
         verification::report_corrupt_artifacts(&blobs, &pushed);
         let inner = Inner {
-            folder,
+            directory,
             limits,
             platform,
             registries,

@@ -22,7 +22,7 @@ pub(super) enum EntryKind {
     Symlink,
     CharDevice,
     BlockDevice,
-    Folder,
+    Directory,
     Fifo,
 }
 
@@ -229,15 +229,15 @@ impl<R: Read> TarReader<R> {
         });
         let is_listed = self.is_incremental && header.entry_type().as_byte() == LISTED_DIRECTORY;
         let kind = match header.entry_type() {
-            _ if is_listed => EntryKind::Folder,
+            _ if is_listed => EntryKind::Directory,
             // Before POSIX, directories were files whose names end in a slash.
-            EntryType::Regular if path.ends_with(b"/") => EntryKind::Folder,
+            EntryType::Regular if path.ends_with(b"/") => EntryKind::Directory,
             EntryType::Regular | EntryType::Continuous => EntryKind::File,
             EntryType::Link => EntryKind::HardLink,
             EntryType::Symlink => EntryKind::Symlink,
             EntryType::Char => EntryKind::CharDevice,
             EntryType::Block => EntryKind::BlockDevice,
-            EntryType::Directory => EntryKind::Folder,
+            EntryType::Directory => EntryKind::Directory,
             EntryType::Fifo => EntryKind::Fifo,
             _ => return Err(self.malformed("unknown entry type")),
         };

@@ -24,22 +24,22 @@ use rustix::{
 /// The directory that holds trees during their removal.
 #[derive(Debug)]
 pub(super) struct Trash {
-    folder: PathBuf,
+    directory: PathBuf,
     sequence: AtomicU64,
 }
 
 impl Trash {
     /// Opens the trash and deletes a previous process's leftovers.
-    pub(super) fn open(folder: &Path) -> io::Result<Self> {
-        fs::create_dir_all(folder)?;
+    pub(super) fn open(directory: &Path) -> io::Result<Self> {
+        fs::create_dir_all(directory)?;
         let mut largest = 0;
-        for entry in fs::read_dir(folder)? {
+        for entry in fs::read_dir(directory)? {
             let entry = entry?;
             let number = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
             largest = largest.max(number.map_or(0, |number| number.saturating_add(1)));
             remove(&entry.path())?;
         }
-        Ok(Self { folder: folder.to_owned(), sequence: AtomicU64::new(largest) })
+        Ok(Self { directory: directory.to_owned(), sequence: AtomicU64::new(largest) })
     }
 
     /// Moves a tree out of place immediately, then deletes it.
@@ -50,7 +50,7 @@ impl Trash {
     /// Moves a tree to the trash for later deletion. Returns `None` if it does not exist.
     pub(super) fn take(&self, path: &Path) -> io::Result<Option<Discarded>> {
         let number = self.sequence.fetch_add(1, Ordering::Relaxed);
-        let discarded = self.folder.join(number.to_string());
+        let discarded = self.directory.join(number.to_string());
         match fs::rename(path, &discarded) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             // The trash itself may need a block that the disk does not have.
@@ -75,9 +75,9 @@ impl Discarded {
 }
 
 /// Removes the entry `name` of an open directory, recursively.
-pub(super) fn remove_at(folder: &OwnedFd, name: &[u8]) -> io::Result<()> {
-    let folder = PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()));
-    remove(&folder.join(OsStr::from_bytes(name)))
+pub(super) fn remove_at(directory: &OwnedFd, name: &[u8]) -> io::Result<()> {
+    let directory = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
+    remove(&directory.join(OsStr::from_bytes(name)))
 }
 
 /// Removes a tree, in constant stack and descriptors.
@@ -97,12 +97,12 @@ fn remove(tree: &Path) -> io::Result<()> {
                 continue;
             }
             was_empty = false;
-            if !is_folder(top.as_fd(), entry.file_name(), entry.file_type())? {
+            if !is_directory(top.as_fd(), entry.file_name(), entry.file_type())? {
                 unlinkat(&top, entry.file_name(), AtFlags::empty())?;
                 continue;
             }
-            let folder = openat(&top, entry.file_name(), flags, Mode::empty())?;
-            flatten(&top, &folder, &mut moved)?;
+            let directory = openat(&top, entry.file_name(), flags, Mode::empty())?;
+            flatten(&top, &directory, &mut moved)?;
             unlinkat(&top, entry.file_name(), AtFlags::REMOVEDIR)?;
         }
         if was_empty {
@@ -111,23 +111,23 @@ fn remove(tree: &Path) -> io::Result<()> {
     }
 }
 
-/// Empties `folder`: its files are removed, its directories move up into `top` to be emptied later.
-fn flatten(top: &OwnedFd, folder: &OwnedFd, moved: &mut u64) -> io::Result<()> {
-    let mut entries = Dir::read_from(folder)?;
+/// Empties `directory`: its files are removed, its directories move up into `top` to be emptied later.
+fn flatten(top: &OwnedFd, directory: &OwnedFd, moved: &mut u64) -> io::Result<()> {
+    let mut entries = Dir::read_from(directory)?;
     while let Some(entry) = entries.read() {
         let entry = entry?;
         let name = entry.file_name();
         if is_self_or_parent(name) {
             continue;
         }
-        if !is_folder(folder.as_fd(), name, entry.file_type())? {
-            unlinkat(folder, name, AtFlags::empty())?;
-        } else if unlinkat(folder, name, AtFlags::REMOVEDIR).is_err() {
+        if !is_directory(directory.as_fd(), name, entry.file_type())? {
+            unlinkat(directory, name, AtFlags::empty())?;
+        } else if unlinkat(directory, name, AtFlags::REMOVEDIR).is_err() {
             loop {
                 // An interrupted run may have used this name.
                 let new = format!("moved-{moved}");
                 *moved += 1;
-                match renameat(folder, name, top, new.as_str()) {
+                match renameat(directory, name, top, new.as_str()) {
                     Err(Errno::EXIST | Errno::NOTEMPTY) => {}
                     result => break result?,
                 }
@@ -141,7 +141,7 @@ fn is_self_or_parent(name: &CStr) -> bool {
     matches!(name.to_bytes(), b"." | b"..")
 }
 
-fn is_folder(parent: BorrowedFd<'_>, name: &CStr, kind: FileType) -> io::Result<bool> {
+fn is_directory(parent: BorrowedFd<'_>, name: &CStr, kind: FileType) -> io::Result<bool> {
     if kind != FileType::Unknown {
         return Ok(kind == FileType::Directory);
     }
@@ -155,9 +155,9 @@ mod tests {
 
     #[test]
     fn a_tree_deeper_than_any_path_or_descriptor_table_is_removed() {
-        let folder = tempfile::tempdir().unwrap();
-        let trash = Trash::open(&folder.path().join("trash")).unwrap();
-        let tree = folder.path().join("tree");
+        let directory = tempfile::tempdir().unwrap();
+        let trash = Trash::open(&directory.path().join("trash")).unwrap();
+        let tree = directory.path().join("tree");
         fs::create_dir(&tree).unwrap();
         let mut current = rustix::fs::open(&tree, OFlags::DIRECTORY, Mode::empty()).unwrap();
         for _ in 0..5_000 {
@@ -168,16 +168,16 @@ mod tests {
         drop(current);
         trash.discard(&tree).unwrap();
         assert!(!tree.exists());
-        assert_eq!(fs::read_dir(folder.path().join("trash")).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(directory.path().join("trash")).unwrap().count(), 0);
     }
 
     #[test]
     fn removal_stays_inside_the_tree_and_ignores_missing_paths() {
-        let folder = tempfile::tempdir().unwrap();
-        let trash = Trash::open(&folder.path().join("trash")).unwrap();
-        let outside = folder.path().join("outside");
+        let directory = tempfile::tempdir().unwrap();
+        let trash = Trash::open(&directory.path().join("trash")).unwrap();
+        let outside = directory.path().join("outside");
         fs::create_dir_all(outside.join("kept")).unwrap();
-        let tree = folder.path().join("tree");
+        let tree = directory.path().join("tree");
         for name in ["a/b/c", "a/moved-0/x", "moved-1/moved-0/y"] {
             fs::create_dir_all(tree.join(name)).unwrap();
             std::os::unix::fs::symlink(&outside, tree.join(name).join("link")).unwrap();
@@ -185,21 +185,21 @@ mod tests {
         }
         trash.discard(&tree).unwrap();
         trash.discard(&tree).unwrap();
-        let link = folder.path().join("link");
+        let link = directory.path().join("link");
         std::os::unix::fs::symlink(&outside, &link).unwrap();
         trash.discard(&link).unwrap();
         assert!(fs::symlink_metadata(&link).is_err());
         assert!(!tree.exists() && outside.join("kept").exists() && file(&outside).exists());
-        assert_eq!(fs::read_dir(folder.path().join("trash")).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(directory.path().join("trash")).unwrap().count(), 0);
     }
 
     #[test]
     fn leftovers_are_deleted_on_open() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir_all(folder.path().join("7/tree/a/b")).unwrap();
-        fs::write(folder.path().join("7/tree/a/file"), "x").unwrap();
-        let trash = Trash::open(folder.path()).unwrap();
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir_all(directory.path().join("7/tree/a/b")).unwrap();
+        fs::write(directory.path().join("7/tree/a/file"), "x").unwrap();
+        let trash = Trash::open(directory.path()).unwrap();
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
         assert_eq!(trash.sequence.into_inner(), 8);
     }
 

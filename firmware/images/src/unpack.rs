@@ -106,20 +106,20 @@ pub(super) struct Unpacker<'a> {
     limits: &'a Limits,
     /// The layer and its destination, for error messages.
     layer: Digest,
-    folder: PathBuf,
+    directory: PathBuf,
     space: SpaceWatch,
     /// How many bytes may still be unpacked.
     budget: u64,
     /// Whether to interpret whiteouts.
     is_layer: bool,
     /// Directory mtimes, applied after all entries are written.
-    folder_times: Vec<(Location, i64, u32)>,
-    folder_bytes: usize,
+    directory_times: Vec<(Location, i64, u32)>,
+    directory_bytes: usize,
     chunk: Vec<u8>,
 }
 
 /// Maximum total size of the directory paths buffered for a layer.
-pub(super) const FOLDER_PATHS_BYTES: usize = 16 << 20;
+pub(super) const DIRECTORY_PATHS_BYTES: usize = 16 << 20;
 
 impl<'a> Unpacker<'a> {
     /// Prepares to unpack the layer with this diff ID into the existing, empty directory `into`.
@@ -130,20 +130,20 @@ impl<'a> Unpacker<'a> {
         limits: &'a Limits,
         budget: u64,
     ) -> Result<Self, UnpackError> {
-        let folder = into.map(Path::to_owned).unwrap_or_default();
+        let directory = into.map(Path::to_owned).unwrap_or_default();
         let tree = into.map(|into| Tree::open(into, limits.depth)).transpose();
         let tree =
-            tree.map_err(|source| UnpackError::Io { layer, path: folder.clone(), source })?;
+            tree.map_err(|source| UnpackError::Io { layer, path: directory.clone(), source })?;
         Ok(Self {
             tree,
             limits,
             layer,
-            space: SpaceWatch::new(&folder, limits.reserve_bytes),
-            folder,
+            space: SpaceWatch::new(&directory, limits.reserve_bytes),
+            directory,
             budget: budget.min(limits.unpacked_bytes),
             is_layer: true,
-            folder_times: Vec::new(),
-            folder_bytes: 0,
+            directory_times: Vec::new(),
+            directory_bytes: 0,
             chunk: vec![0; CHUNK_BYTES],
         })
     }
@@ -166,7 +166,7 @@ impl<'a> Unpacker<'a> {
         if let Some(tree) = &self.tree {
             tree.sync().map_err(|source| UnpackError::Io {
                 layer: self.layer,
-                path: self.folder.clone(),
+                path: self.directory.clone(),
                 source,
             })?;
         }
@@ -191,9 +191,9 @@ impl<'a> Unpacker<'a> {
         }
         let found = self.drain(archive.into_inner())?;
         if let Some(tree) = &mut self.tree {
-            for (location, seconds, nanoseconds) in self.folder_times.drain(..).rev() {
-                tree.set_folder_time(&location, seconds, nanoseconds).map_err(|source| {
-                    UnpackError::Io { layer: self.layer, path: self.folder.clone(), source }
+            for (location, seconds, nanoseconds) in self.directory_times.drain(..).rev() {
+                tree.set_directory_time(&location, seconds, nanoseconds).map_err(|source| {
+                    UnpackError::Io { layer: self.layer, path: self.directory.clone(), source }
                 })?;
             }
         }
@@ -221,17 +221,17 @@ impl<'a> Unpacker<'a> {
         self.spend(INODE_BYTES)?;
         let Some(name) = location.name() else {
             // The layer's root.
-            if entry.kind != EntryKind::Folder {
+            if entry.kind != EntryKind::Directory {
                 return Err(self.refused(entry, "is the layer's root but is not a directory"));
             }
-            return self.finish_folder(entry, location);
+            return self.finish_directory(entry, location);
         };
         if self.is_layer && name.starts_with(WHITEOUT_PREFIX) {
             return self.hide(entry, &location, name);
         }
         match entry.kind {
             EntryKind::File => self.write_file(entry, &location, archive),
-            EntryKind::Folder => self.finish_folder(entry, location),
+            EntryKind::Directory => self.finish_directory(entry, location),
             EntryKind::HardLink => {
                 let target = Location::parse(&entry.link, self.limits.depth).map_err(|error| {
                     self.refused(entry, format!("has a link target that {error}"))
@@ -260,7 +260,7 @@ impl<'a> Unpacker<'a> {
     /// Applies a whiteout entry.
     fn hide(&mut self, entry: &Entry, at: &Location, name: &[u8]) -> Result<(), UnpackError> {
         if name == OPAQUE_MARKER {
-            return self.write(entry, |tree| tree.hide_folder(&at.parent()));
+            return self.write(entry, |tree| tree.hide_directory(&at.parent()));
         }
         if name.starts_with(AUFS_PREFIX) {
             return Ok(());
@@ -272,15 +272,15 @@ impl<'a> Unpacker<'a> {
     }
 
     /// Creates a directory or updates its attributes. Its mtime is set at the end.
-    fn finish_folder(&mut self, entry: &Entry, location: Location) -> Result<(), UnpackError> {
-        self.write(entry, |tree| tree.folder(&location, entry))?;
-        self.folder_bytes += location.bytes();
-        if self.folder_bytes > FOLDER_PATHS_BYTES {
+    fn finish_directory(&mut self, entry: &Entry, location: Location) -> Result<(), UnpackError> {
+        self.write(entry, |tree| tree.directory(&location, entry))?;
+        self.directory_bytes += location.bytes();
+        if self.directory_bytes > DIRECTORY_PATHS_BYTES {
             let what = "total length of directory paths in bytes";
-            let source = OverLimit { what, limit: FOLDER_PATHS_BYTES as u64 };
+            let source = OverLimit { what, limit: DIRECTORY_PATHS_BYTES as u64 };
             return Err(UnpackError::OverLimit { layer: self.layer, source });
         }
-        self.folder_times.push((location, entry.seconds, entry.nanoseconds));
+        self.directory_times.push((location, entry.seconds, entry.nanoseconds));
         Ok(())
     }
 
@@ -367,10 +367,10 @@ impl<'a> Unpacker<'a> {
 
     fn failed(&self, entry: &Entry, source: io::Error) -> UnpackError {
         let layer = self.layer;
-        match disk_full(&source, &self.folder) {
+        match disk_full(&source, &self.directory) {
             Some(source) => UnpackError::DiskFull { layer, source },
             None => {
-                UnpackError::Io { layer, path: self.folder.join(readable(&entry.path)), source }
+                UnpackError::Io { layer, path: self.directory.join(readable(&entry.path)), source }
             }
         }
     }

@@ -98,18 +98,18 @@ fn layer_bytes(layer: &Path) -> u64 {
 }
 
 /// Sums a directory's disk usage, counting hard-linked files once.
-fn count(folder: &Path) -> u64 {
+fn count(directory: &Path) -> u64 {
     let (mut bytes, mut linked) = (0, BTreeSet::new());
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
+    let mut directories = vec![directory.to_owned()];
+    while let Some(directory) = directories.pop() {
         // Skip unreadable entries instead of failing.
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             let Ok(metadata) = entry.metadata() else { continue };
             if metadata.nlink() == 1 || metadata.is_dir() || linked.insert(metadata.ino()) {
                 bytes += metadata.blocks() * BLOCK_BYTES;
             }
             if metadata.is_dir() {
-                folders.push(entry.path());
+                directories.push(entry.path());
             }
         }
     }
@@ -122,14 +122,14 @@ mod tests {
 
     #[test]
     fn a_hard_linked_file_is_counted_once() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a/b");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a/b");
         fs::create_dir_all(&path).unwrap();
         fs::write(path.join("file"), vec![1; 64 * 1_024]).unwrap();
-        let once = count(folder.path());
+        let once = count(directory.path());
         assert!((64 * 1_024..96 * 1_024).contains(&once), "{once}");
         fs::hard_link(path.join("file"), path.join("again")).unwrap();
-        assert_eq!(count(folder.path()), once);
+        assert_eq!(count(directory.path()), once);
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub struct Workbench {
     /// Archives of new layers.
     archives: Mutex<Vec<SpooledBlob>>,
     /// The build's temporary directories.
-    pub(super) folders: Mutex<Vec<PathBuf>>,
+    pub(super) directories: Mutex<Vec<PathBuf>>,
 }
 
 impl std::fmt::Debug for Workbench {
@@ -43,8 +43,8 @@ impl ImageStore {
     /// Creates a workspace for one build.
     pub fn workbench(&self) -> Arc<Workbench> {
         let (store, pins) = (Arc::clone(&self.inner), Pins::new(Arc::clone(&self.inner)));
-        let (archives, folders) = (Mutex::default(), Mutex::default());
-        Arc::new(Workbench { store, pins: Mutex::new(pins), archives, folders })
+        let (archives, directories) = (Mutex::default(), Mutex::default());
+        Arc::new(Workbench { store, pins: Mutex::new(pins), archives, directories })
     }
 }
 
@@ -139,9 +139,9 @@ impl Workbench {
         let unknown = || CommitError::UnknownContainer { container: container.to_owned() };
         store.image_of(container).ok_or_else(unknown)?;
         store.detach(container)?;
-        let upper = store.folder.join("containers").join(container).join("upper");
+        let upper = store.directory.join("containers").join(container).join("upper");
         remove_mount_points(&upper);
-        self.remove_touched_folder(container, &upper.join("etc"));
+        self.remove_touched_directory(container, &upper.join("etc"));
         let layer = match store.archive_layer(&upper)? {
             Some(archive) => {
                 let layer = NewLayer { digest: archive.digest(), size: archive.size() };
@@ -157,7 +157,7 @@ impl Workbench {
     }
 
     /// Drops `/etc` from a layer if it was copied up only for mount points that are now removed.
-    fn remove_touched_folder(&self, container: &str, etc: &Path) {
+    fn remove_touched_directory(&self, container: &str, etc: &Path) {
         let attributes = |path: &Path| {
             let found = fs::symlink_metadata(path).ok().filter(fs::Metadata::is_dir)?;
             Some((found.mode(), found.uid(), found.gid()))
@@ -203,15 +203,15 @@ impl Workbench {
 impl Inner {
     /// The path of a pending layer.
     pub(super) fn new_layer_path(&self, layer: Digest) -> PathBuf {
-        self.folder.join("making").join(layer.hex())
+        self.directory.join("making").join(layer.hex())
     }
 
     /// Syncs pending layers and moves them to their final paths. Blocks.
     pub(super) fn settle(&self, layers: &[Digest]) -> Result<(), BlobError> {
-        let failed = |source| BlobError::Io { action: "write", path: self.folder.clone(), source };
+        let failed = |source| BlobError::Io { action: "write", path: self.directory.clone(), source };
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let folder = rustix::fs::open(&self.folder, flags, Mode::empty());
-        folder.and_then(syncfs).map_err(|errno| failed(errno.into()))?;
+        let directory = rustix::fs::open(&self.directory, flags, Mode::empty());
+        directory.and_then(syncfs).map_err(|errno| failed(errno.into()))?;
         // A concurrent mount must not see a layer's path change.
         let _alone = self.settling.write().unwrap_or_else(PoisonError::into_inner);
         for layer in layers {
@@ -221,7 +221,7 @@ impl Inner {
                 result => result.map_err(failed)?,
             }
         }
-        bramble_durable::sync_directory(&self.folder.join("layers")).map_err(failed)
+        bramble_durable::sync_directory(&self.directory.join("layers")).map_err(failed)
     }
 }
 

@@ -83,8 +83,8 @@ mod tests {
     #[test]
     fn loading_a_large_image_takes_little_memory() {
         assert!(rustix::process::geteuid().is_root(), "owners need root: run this test as root");
-        let folder = tempfile::tempdir().unwrap();
-        let store = ImageStore::open(ImageStoreOptions::new(folder.path())).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let store = ImageStore::open(ImageStoreOptions::new(directory.path())).unwrap();
         let archive = archive();
         let before = peak();
         let started = std::time::Instant::now();

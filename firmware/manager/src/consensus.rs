@@ -5,7 +5,7 @@
 //! when it bootstraps a cluster. Once its removal is committed ([`voters`]), it becomes dormant
 //! again and deletes its log, but never its vote.
 //!
-//! - Storage: [`folder`] holds the write-ahead [`log`] and the [`snapshot`] that replaces its
+//! - Storage: [`directory`] holds the write-ahead [`log`] and the [`snapshot`] that replaces its
 //!   prefix. [`locking`] manages their encryption key. [`store`] and [`state_machine`] adapt them
 //!   to openraft.
 //! - Network: [`wire`] defines the messages, [`link`] and [`transport`] send requests, and
@@ -17,7 +17,7 @@ mod alone;
 mod config;
 mod era;
 mod error;
-mod folder;
+mod directory;
 mod full_disk;
 mod heartbeat;
 mod import;
@@ -105,7 +105,7 @@ pub struct ConsensusConfig {
     /// This node.
     pub node: NodeId,
     /// The directory for the log and snapshot, created on first use.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// The key that encrypts them at rest.
     pub key: DiskKey,
     /// Opens connections to other nodes.
@@ -127,7 +127,7 @@ impl fmt::Debug for ConsensusConfig {
         formatter
             .debug_struct("ConsensusConfig")
             .field("node", &self.node)
-            .field("folder", &self.folder)
+            .field("folder", &self.directory)
             .finish_non_exhaustive()
     }
 }
@@ -140,7 +140,7 @@ pub struct Consensus {
 
 struct Inner {
     node: NodeId,
-    folder: PathBuf,
+    directory: PathBuf,
     seal: RwLock<Seal>,
     /// The autolock file, until the log is unlocked.
     locked: watch::Sender<Option<lock_file::LockFile>>,
@@ -189,7 +189,7 @@ impl Inner {
     /// The storage directory, its owner and its encryption key.
     fn disk(&self) -> (PathBuf, NodeId, DiskKey) {
         let seal = self.seal.read().unwrap_or_else(PoisonError::into_inner);
-        (self.folder.clone(), self.node, seal.key())
+        (self.directory.clone(), self.node, seal.key())
     }
 }
 
@@ -217,7 +217,7 @@ impl Consensus {
         let consensus = Self {
             inner: Arc::new(Inner {
                 node: config.node,
-                folder: config.folder,
+                directory: config.directory,
                 seal: RwLock::new(Seal::new(config.key)),
                 locked: watch::Sender::new(None),
                 trusts: config.trusts,
@@ -242,7 +242,7 @@ impl Consensus {
         };
         let events = voters::handle_events(Arc::downgrade(&consensus.inner), events);
         spawn_on(&consensus.inner.runtime, events).detach();
-        if let Some(lock) = folder::lock(&consensus.inner.folder)? {
+        if let Some(lock) = directory::lock(&consensus.inner.directory)? {
             tracing::warn!("this manager is locked: run `docker swarm unlock`");
             *consensus.inner.lifecycle.lock().await = false;
             consensus.inner.locked.send_replace(Some(lock));
@@ -256,12 +256,12 @@ impl Consensus {
     }
 
     async fn rejoin(&self) -> Result<(), StartError> {
-        let (folder, node, key) = self.inner.disk();
-        let (directory, disk_key) = (folder.clone(), key.clone());
+        let (dir, node, key) = self.inner.disk();
+        let (directory, disk_key) = (dir.clone(), key.clone());
         bramble_threads::spawn_blocking(move || import::run(&directory, node, &disk_key))
             .await
             .map_err(|error| StartError::Restore { reason: error.to_string() })??;
-        if folder::holds_log(&folder, node, &key)? {
+        if directory::holds_log(&dir, node, &key)? {
             self.begin(false).await?;
         }
         Ok(())
@@ -378,7 +378,7 @@ impl Consensus {
     pub async fn leave(&self) -> Result<(), LogError> {
         let _lifecycle = self.inner.lifecycle.lock().await;
         self.end(END_TIMEOUT).await;
-        folder::remove(&self.inner.folder)?;
+        directory::remove(&self.inner.directory)?;
         self.forget_lock();
         self.inner.view.forget();
         self.inner.state.send_replace(Arc::default());
@@ -405,19 +405,19 @@ impl Consensus {
         if !*may_begin {
             return Err(StartError::Closing);
         }
-        let (folder, node, key) = self.inner.disk();
+        let (directory, node, key) = self.inner.disk();
         let opened = bramble_threads::spawn_blocking(move || {
             if is_woken {
-                folder::begin_filling(&folder)?;
+                directory::begin_filling(&directory)?;
             }
-            folder::open(&folder, node, &key)
+            directory::open(&directory, node, &key)
         })
         .await;
         let restore = |reason: String| StartError::Restore { reason };
-        let folder::Opened { log, snapshots, image, is_filling } =
+        let directory::Opened { log, snapshots, image, is_filling } =
             opened.map_err(|error| restore(error.to_string()))??;
         era::enter(&log, node, image.as_ref()).await.map_err(|error| restore(error.to_string()))?;
-        let space = Arc::new(Space::new(self.inner.folder.clone()));
+        let space = Arc::new(Space::new(self.inner.directory.clone()));
         let machine = StateMachine::new(
             snapshots,
             Arc::clone(&space),

@@ -66,9 +66,9 @@ pub struct Manager {
 impl Manager {
     /// Starts the manager. A node with a log rejoins the others, and any other awaits promotion.
     /// Raft runs on [`Peering::raft_runtime`], and everything else on the caller's runtime.
-    /// `folder` holds the Raft log and snapshots.
-    pub async fn start(folder: PathBuf, peering: Peering) -> Result<Self, StartError> {
-        let consensus = Consensus::start(consensus_config(folder, &peering)).await?;
+    /// `directory` holds the Raft log and snapshots.
+    pub async fn start(directory: PathBuf, peering: Peering) -> Result<Self, StartError> {
+        let consensus = Consensus::start(consensus_config(directory, &peering)).await?;
         if consensus.outdated().is_none() && !consensus.is_locked() {
             membership::reconcile(&consensus, &peering).await?;
         }
@@ -242,12 +242,12 @@ impl Manager {
     }
 }
 
-pub(crate) fn consensus_config(folder: PathBuf, peering: &Peering) -> ConsensusConfig {
+pub(crate) fn consensus_config(directory: PathBuf, peering: &Peering) -> ConsensusConfig {
     let clock = peering.clock().clone();
     let (managing, dating, trusting) = (peering.clone(), peering.clone(), peering.clone());
     ConsensusConfig {
         node: peering.node_id(),
-        folder,
+        directory,
         key: peering.disk_key(),
         dial: peering.dial(Protocol::Raft),
         // A node that is about to receive the log cannot know the managers, so it trusts any

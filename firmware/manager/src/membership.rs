@@ -112,9 +112,9 @@ mod tests {
     use super::*;
     use crate::handle::consensus_config;
 
-    async fn board(folder: &Path) -> (Consensus, Peering) {
+    async fn board(directory: &Path) -> (Consensus, Peering) {
         let config = PeeringConfig {
-            directory: folder.join("peering"),
+            directory: directory.join("peering"),
             listen: (Ipv4Addr::LOCALHOST, 0).into(),
             cluster_key: Some(ClusterKey::from_bytes([1; 32])),
             applies: false,
@@ -123,15 +123,15 @@ mod tests {
             built_at: Timestamp::from_millis(1_700_000_000_000),
         };
         let peering = Peering::start(config).await.expect("peering starts");
-        let config = folder.join("consensus");
+        let config = directory.join("consensus");
         let consensus = Consensus::start(consensus_config(config, &peering)).await;
         (consensus.expect("the consensus starts"), peering)
     }
 
     #[tokio::test]
     async fn a_slow_replay_is_not_mistaken_for_an_interrupted_bootstrap() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let (consensus, peering) = board(folder.path()).await;
+        let directory = tempfile::tempdir().expect("a directory");
+        let (consensus, peering) = board(directory.path()).await;
         let ClusterDraft { cluster, node } = peering.draft_cluster().expect("a draft");
         let id = cluster.id;
         let command = Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(node) };
@@ -140,7 +140,7 @@ mod tests {
         drop(consensus);
         peering.shut_down().await;
 
-        let (consensus, peering) = board(folder.path()).await;
+        let (consensus, peering) = board(directory.path()).await;
         // With a zero timeout, almost nothing has been applied.
         if let Err(error) = reconcile_within(Duration::ZERO, &consensus, &peering).await {
             assert!(!error.is_damage(), "{error}");
@@ -152,8 +152,8 @@ mod tests {
     #[tokio::test]
     async fn a_missing_log_is_lost_unless_it_was_discarded_for_a_successor() {
         for successor in [None, Some(NodeId::from_random(2))] {
-            let folder = tempfile::tempdir().unwrap();
-            let (consensus, peering) = board(folder.path()).await;
+            let directory = tempfile::tempdir().unwrap();
+            let (consensus, peering) = board(directory.path()).await;
             let ClusterDraft { cluster, node } = peering.draft_cluster().unwrap();
             let command = Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(node) };
             consensus.bootstrap(vec![command]).await.unwrap();
@@ -168,9 +168,9 @@ mod tests {
             consensus.shutdown().await;
             drop(consensus);
             peering.shut_down().await;
-            std::fs::remove_dir_all(folder.path().join("consensus/log")).unwrap();
+            std::fs::remove_dir_all(directory.path().join("consensus/log")).unwrap();
 
-            let (consensus, peering) = board(folder.path()).await;
+            let (consensus, peering) = board(directory.path()).await;
             let result = reconcile(&consensus, &peering).await;
             assert_eq!(matches!(result, Err(StartError::Lost)), successor.is_none());
             assert_eq!(*consensus.successor().borrow(), successor);

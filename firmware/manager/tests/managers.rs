@@ -38,13 +38,13 @@ struct Board {
 }
 
 impl Board {
-    async fn start(folder: &Path) -> Self {
-        Self::start_on(folder, Handle::current()).await
+    async fn start(directory: &Path) -> Self {
+        Self::start_on(directory, Handle::current()).await
     }
 
-    async fn start_on(folder: &Path, raft: Handle) -> Self {
+    async fn start_on(directory: &Path, raft: Handle) -> Self {
         let config = PeeringConfig {
-            directory: folder.join("peering"),
+            directory: directory.join("peering"),
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             cluster_key: Some(ClusterKey::from_bytes([1; 32])),
             applies: false,
@@ -54,7 +54,7 @@ impl Board {
         };
         std::fs::create_dir_all(&config.directory).expect("a directory");
         let peering = Peering::start_with_raft_runtime(config, raft).await.expect("peering starts");
-        let config = folder.join("consensus");
+        let config = directory.join("consensus");
         let manager = Manager::start(config, peering.clone()).await.expect("the manager starts");
         let agent = tokio::spawn(be_there(manager.clone(), peering.clone()));
         let situation = tokio::spawn(announce(manager.clone(), peering.clone()));
@@ -181,10 +181,10 @@ fn leadership(board: &Board) -> Leadership {
 }
 
 /// Three managers.
-async fn cluster(folder: &Path, raft: &Handle) -> Vec<Board> {
+async fn cluster(directory: &Path, raft: &Handle) -> Vec<Board> {
     let mut boards = Vec::new();
     for number in 0..3 {
-        boards.push(Board::start_on(&folder.join(number.to_string()), raft.clone()).await);
+        boards.push(Board::start_on(&directory.join(number.to_string()), raft.clone()).await);
     }
     let draft = boards[0].peering.draft_cluster().expect("a draft");
     let cluster = draft.cluster.clone();
@@ -214,11 +214,11 @@ async fn cluster(folder: &Path, raft: &Handle) -> Vec<Board> {
 
 #[test]
 fn raft_connects_elects_and_commits_while_the_general_runtime_is_blocked() {
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     let raft = Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let general = Builder::new_current_thread().enable_all().build();
     let (raft, general) = (raft.expect("a runtime"), general.expect("a runtime"));
-    let boards = general.block_on(cluster(folder.path(), raft.handle()));
+    let boards = general.block_on(cluster(directory.path(), raft.handle()));
     // Nothing drives the general runtime from here on. The successor has to open connections.
     let caller = Builder::new_current_thread().enable_all().build().expect("a runtime");
     caller.block_on(async {
@@ -236,8 +236,8 @@ fn raft_connects_elects_and_commits_while_the_general_runtime_is_blocked() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_become_managers_and_survive_the_leaders_loss() {
-    let folder = TempDir::new().expect("a directory");
-    let mut boards = cluster(folder.path(), &Handle::current()).await;
+    let directory = TempDir::new().expect("a directory");
+    let mut boards = cluster(directory.path(), &Handle::current()).await;
     for (number, board) in (1..).zip(&boards) {
         create(board, number).await;
     }
@@ -259,8 +259,8 @@ async fn three_nodes_become_managers_and_survive_the_leaders_loss() {
 /// Single-threaded, so that the log is queried before openraft has read it.
 #[tokio::test]
 async fn an_interrupted_merge_completes_at_the_next_start() {
-    let folder = TempDir::new().expect("a directory");
-    let (kept, given_up) = (folder.path().join("kept"), folder.path().join("given up"));
+    let directory = TempDir::new().expect("a directory");
+    let (kept, given_up) = (directory.path().join("kept"), directory.path().join("given up"));
     let (kept, board) = (Board::start(&kept).await, Board::start(&given_up).await);
     for bootstrap_node in [&kept, &board] {
         let draft = bootstrap_node.peering.draft_cluster().expect("a draft");
@@ -286,15 +286,15 @@ async fn an_interrupted_merge_completes_at_the_next_start() {
 /// A former manager still has the CA key and can sign any certificate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_alone_does_not_grant_membership() {
-    let folder = TempDir::new().expect("a directory");
-    let manager = Board::start(&folder.path().join("manager")).await;
+    let directory = TempDir::new().expect("a directory");
+    let manager = Board::start(&directory.path().join("manager")).await;
     let draft = manager.peering.draft_cluster().expect("a draft");
     let cluster = draft.cluster.clone();
     manager.manager.bootstrap(draft).await.expect("founded");
     manager.peering.adopt(&cluster).expect("a member");
     until("the manager admits nodes", || leadership(&manager).is_leader_here).await;
 
-    let thief = Board::start(&folder.path().join("thief")).await;
+    let thief = Board::start(&directory.path().join("thief")).await;
     thief.peering.adopt(&cluster).expect("it has the key");
     thief.peering.directory().set_managers(&[manager.peer()]);
     // The impostor requests a renewal, as members do.

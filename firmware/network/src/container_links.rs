@@ -86,16 +86,16 @@ static REMOVING: Semaphore = Semaphore::const_new(4);
 /// The links of this node's containers. Clones share them.
 #[derive(Debug, Clone)]
 pub struct ContainerLinks {
-    folder: PathBuf,
+    directory: PathBuf,
     links: watch::Sender<LinkedContainers>,
     are_rules_pending: watch::Sender<bool>,
 }
 
 impl ContainerLinks {
-    /// Manages links whose namespaces are mounted in `folder`, which must be on tmpfs.
-    pub fn new(folder: PathBuf) -> Self {
+    /// Manages links whose namespaces are mounted in `directory`, which must be on tmpfs.
+    pub fn new(directory: PathBuf) -> Self {
         Self {
-            folder,
+            directory,
             links: watch::Sender::new(LinkedContainers::default()),
             are_rules_pending: watch::Sender::new(false),
         }
@@ -104,8 +104,8 @@ impl ContainerLinks {
     /// Shares the container list but keeps new namespaces in another directory, so that each owner
     /// cleans up only its own.
     #[must_use]
-    pub fn beside(&self, folder: PathBuf) -> Self {
-        Self { folder, ..self.clone() }
+    pub fn beside(&self, directory: PathBuf) -> Self {
+        Self { directory, ..self.clone() }
     }
 
     /// Holds new containers back until the mesh clears the returned flag. Without its rules they
@@ -129,12 +129,12 @@ impl ContainerLinks {
     /// The network namespace of a linked container, for another container to join. After
     /// [`Self::cut`], a process that remains in it has no link to the node or the LAN.
     pub fn namespace(&self, id: ContainerId) -> Option<PathBuf> {
-        Some(self.folder.join(id.to_string())).filter(|path| path.exists())
+        Some(self.directory.join(id.to_string())).filter(|path| path.exists())
     }
 
     /// The containers linked by a previous daemon.
     pub fn left_over(&self) -> Vec<ContainerId> {
-        let entries = std::fs::read_dir(&self.folder).into_iter().flatten().flatten();
+        let entries = std::fs::read_dir(&self.directory).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         names.filter_map(|name| name.parse().ok()).collect()
     }
@@ -142,7 +142,7 @@ impl ContainerLinks {
     /// Adopts a task's link as a previous daemon left it. The peers of its gate are unknown until
     /// [`Self::set_gate`].
     pub fn adopt(&self, id: ContainerId, mut container: LinkedContainer) {
-        let has = |marker| self.folder.join(id.to_string()).with_extension(marker).exists();
+        let has = |marker| self.directory.join(id.to_string()).with_extension(marker).exists();
         container.gate = has(GATED).then(Gate::default);
         container.identity = container.identity.filter(|_| has(REDIRECTED));
         self.keep(id, container);
@@ -178,7 +178,7 @@ impl ContainerLinks {
         id: ContainerId,
         container: LinkedContainer,
     ) -> Result<PathBuf, LinkError> {
-        let path = self.folder.join(id.to_string());
+        let path = self.directory.join(id.to_string());
         if path.exists() {
             self.cut(id).await?;
         }
@@ -206,7 +206,7 @@ impl ContainerLinks {
         container: LinkedContainer,
     ) -> Result<(), LinkError> {
         let before = self.links.borrow().get(&id).cloned().unwrap_or_default();
-        let ends = Ends::open(id, &self.folder.join(id.to_string())).await?;
+        let ends = Ends::open(id, &self.directory.join(id.to_string())).await?;
         ends.remove_link_local(&before.link_local_ips).await?;
         ends.settle(&before.places, &container.places).await?;
         ends.add_link_local(&container.link_local_ips).await?;
@@ -227,7 +227,7 @@ impl ContainerLinks {
             });
         }
         let _turn = REMOVING.acquire().await;
-        blocking(remove(id, &self.folder.join(id.to_string()), may_be_on_lan)).await
+        blocking(remove(id, &self.directory.join(id.to_string()), may_be_on_lan)).await
     }
 }
 

@@ -166,12 +166,12 @@ fn who_asks(containers: &LinkMap) -> Askers {
     askers
 }
 
-/// Removes all container networking once no container runs. `folder` holds the namespaces.
+/// Removes all container networking once no container runs. `directory` holds the namespaces.
 ///
 /// # Errors
 /// Fails if the kernel rejects a removal.
-pub async fn clean(folder: &Path) -> Result<(), CleanError> {
-    let links = ContainerLinks::new(folder.to_owned());
+pub async fn clean(directory: &Path) -> Result<(), CleanError> {
+    let links = ContainerLinks::new(directory.to_owned());
     for id in links.left_over() {
         links.cut(id).await?;
     }

@@ -29,7 +29,7 @@ const BOARD_INTERFACE: &str = "eth0";
 /// A switch and its nodes. All state can be recovered from its directory.
 #[derive(Debug, Clone)]
 pub struct Segment {
-    folder: PathBuf,
+    directory: PathBuf,
     network: Ipv4Addr,
 }
 
@@ -37,21 +37,21 @@ pub struct Segment {
 #[derive(Debug, thiserror::Error)]
 pub enum SegmentError {
     /// A kernel operation failed.
-    #[error("cannot {action} for the network segment in {folder}")]
+    #[error("cannot {action} for the network segment in {directory}")]
     Kernel {
         /// The operation that failed.
         action: String,
         /// The segment's directory.
-        folder: PathBuf,
+        directory: PathBuf,
         /// The cause.
         #[source]
         source: nlink::netlink::Error,
     },
     /// The directory could not be read or removed.
-    #[error("cannot use {folder}")]
-    Folder {
+    #[error("cannot use {directory}")]
+    Directory {
         /// The directory.
-        folder: PathBuf,
+        directory: PathBuf,
         /// The cause.
         #[source]
         source: std::io::Error,
@@ -59,9 +59,9 @@ pub enum SegmentError {
 }
 
 impl Segment {
-    /// The segment that lives in `folder`; its nodes have the addresses `network`.1 upwards.
-    pub fn new(folder: &Path, network: Ipv4Addr) -> Self {
-        Self { folder: folder.to_owned(), network }
+    /// The segment that lives in `directory`; its nodes have the addresses `network`.1 upwards.
+    pub fn new(directory: &Path, network: Ipv4Addr) -> Self {
+        Self { directory: directory.to_owned(), network }
     }
 
     /// The address of node `number` on this segment.
@@ -178,28 +178,28 @@ impl Segment {
     /// # Errors
     /// If a namespace cannot be removed.
     pub fn remove(&self) -> Result<(), SegmentError> {
-        let folder = |source| SegmentError::Folder { folder: self.folder.clone(), source };
-        let entries = match std::fs::read_dir(&self.folder) {
+        let directory = |source| SegmentError::Directory { directory: self.directory.clone(), source };
+        let entries = match std::fs::read_dir(&self.directory) {
             Ok(entries) => entries,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(folder(error)),
+            Err(error) => return Err(directory(error)),
         };
         for entry in entries {
-            let path = entry.map_err(folder)?.path();
+            let path = entry.map_err(directory)?.path();
             if namespace::is_namespace_path(&path) {
                 self.explain("remove a namespace", namespace::delete_path(&path))?;
             } else {
-                std::fs::remove_file(&path).map_err(folder)?;
+                std::fs::remove_file(&path).map_err(directory)?;
             }
         }
-        match std::fs::remove_dir(&self.folder) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(folder(error)),
+        match std::fs::remove_dir(&self.directory) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(directory(error)),
             _ => Ok(()),
         }
     }
 
     fn namespace(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.directory.join(name)
     }
 
     fn open(&self, path: &Path) -> Result<Connection<Route>, SegmentError> {
@@ -213,7 +213,7 @@ impl Segment {
     ) -> Result<T, SegmentError> {
         result.map_err(|source| SegmentError::Kernel {
             action: action.to_owned(),
-            folder: self.folder.clone(),
+            directory: self.directory.clone(),
             source,
         })
     }

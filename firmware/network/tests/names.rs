@@ -55,14 +55,14 @@ struct Board {
     server: SocketAddr,
     map: watch::Sender<Arc<NetworkMap>>,
     _askers: watch::Sender<Arc<Askers>>,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 impl Board {
     /// Starts a node with `resolvers` in its `resolv.conf`. One container uses `own` instead.
     async fn start(resolvers: &[SocketAddr], own: &[SocketAddr]) -> Self {
-        let folder = tempfile::tempdir().expect("a directory");
-        let resolv_conf = folder.path().join("resolv.conf");
+        let directory = tempfile::tempdir().expect("a directory");
+        let resolv_conf = directory.path().join("resolv.conf");
         let mut file = std::fs::File::create(&resolv_conf).expect("a file");
         for resolver in resolvers {
             writeln!(file, "nameserver {resolver}").expect("it is written");
@@ -90,7 +90,7 @@ impl Board {
         };
         let address = server.address();
         tokio::spawn(server.serve(for_askers, for_map, resolv_conf));
-        Self { server: address, map, _askers: askers, _folder: folder }
+        Self { server: address, map, _askers: askers, _directory: directory }
     }
 
     async fn ask(&self, from: Ipv4Addr, by: By, name: &str) -> Message<Vec<u8>> {

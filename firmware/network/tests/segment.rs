@@ -17,8 +17,8 @@ fn ping(segment: &Segment, from: u8, to: u8) -> bool {
 
 #[tokio::test]
 async fn a_node_is_unreachable_only_while_its_cable_is_pulled() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let segment = Segment::new(&folder.path().join("net"), NETWORK);
+    let directory = tempfile::tempdir().expect("a directory");
+    let segment = Segment::new(&directory.path().join("net"), NETWORK);
     segment.create().await.expect("creating network namespaces requires root");
     for number in 1..=3 {
         segment.attach(number).await.expect("the node is attached to the switch");
@@ -36,6 +36,6 @@ async fn a_node_is_unreachable_only_while_its_cable_is_pulled() {
     assert!((0..10).any(|_| ping(&segment, 1, 2)), "the node is back");
 
     segment.remove().expect("the segment is removed");
-    assert!(!folder.path().join("net").exists(), "nothing is left");
+    assert!(!directory.path().join("net").exists(), "nothing is left");
     segment.remove().expect("removal is idempotent");
 }

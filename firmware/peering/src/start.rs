@@ -131,7 +131,7 @@ impl Peering {
     ) -> Result<Self, StartError> {
         let trust = load(&config)?;
         let PeeringConfig { listen, cluster_key, applies, discovery, description, .. } = config;
-        let folder = config.directory;
+        let dir = config.directory;
         let instance = Instance(identity::draw().ok_or(StartError::Randomness)?);
         let error = |source| StartError::Listen { address: listen, source };
         let listener = bind(listen, &raft_runtime).await.map_err(error)?;
@@ -141,10 +141,10 @@ impl Peering {
             directory.set_managers(&member.managers);
         }
         let cluster = trust.member().map(|member| member.cluster);
-        let key = CurrentKey::load(&folder, cluster_key, cluster).map_err(StartError::Directory)?;
+        let key = CurrentKey::load(&dir, cluster_key, cluster).map_err(StartError::Directory)?;
         let description = OwnDescription::new(description, discovery.interfaces(), listen);
         let (connections, problems) = (ConnectionTable::default(), Problems::default());
-        let members_file = MembersFile::new(&folder);
+        let members_file = MembersFile::new(&dir);
         if let Some(member) = trust.member() {
             connections
                 .set_members(members_file.load(member.cluster).map_err(StartError::Directory)?);

@@ -473,7 +473,7 @@ async fn a_pushed_image_is_a_cluster_image() {
 #[tokio::test]
 async fn every_node_serves_all_images() {
     let world = World::with_routes(3, &[crate::routes]);
-    let _folders = world.give_disks(3);
+    let _directories = world.give_disks(3);
     let [one, two, three] = [1, 2, 3].map(|board| Registry::new(&world, board));
     assert_eq!(push_image(&one, "app", "1", "one").await.status, 201);
     let given = two.get("/v2/app/manifests/1").await;

@@ -135,8 +135,8 @@ mod tests {
 
     #[tokio::test]
     async fn abandoned_uploads_expire() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let images = ImageStore::open(ImageStoreOptions::new(folder.path())).expect("a store");
+        let directory = tempfile::tempdir().expect("a directory");
+        let images = ImageStore::open(ImageStoreOptions::new(directory.path())).expect("a store");
         let uploads = Uploads::default();
         let id = uploads.begin(&images, "a").await.expect("below the limit");
         assert!(uploads.take("b", &id).is_err(), "it is another repository's");
@@ -149,15 +149,15 @@ mod tests {
         assert_eq!(uploads.take("a", &id).expect_err("gone").code, Code::BlobUploadUnknown);
         assert!(uploads.expire(later + MANIFEST_TIMEOUT));
         assert_eq!(
-            std::fs::read_dir(folder.path().join("incoming")).expect("a directory").count(),
+            std::fs::read_dir(directory.path().join("incoming")).expect("a directory").count(),
             0
         );
     }
 
     #[tokio::test]
     async fn concurrent_uploads_are_limited() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let images = ImageStore::open(ImageStoreOptions::new(folder.path())).expect("a store");
+        let directory = tempfile::tempdir().expect("a directory");
+        let images = ImageStore::open(ImageStoreOptions::new(directory.path())).expect("a store");
         let uploads = Uploads::default();
         for _ in 0..UPLOADS_MAX {
             uploads.begin(&images, "a").await.expect("below the limit");

@@ -34,8 +34,8 @@ impl Ignore {
     /// makes an exception.
     pub fn is_ignored(&self, path: &str) -> bool {
         let ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
-        let folders: Vec<&str> = ends.map(|end| &path[..end]).collect();
-        let is_about = |pattern: &Pattern| folders.iter().any(|folder| pattern.matches(folder));
+        let directories: Vec<&str> = ends.map(|end| &path[..end]).collect();
+        let is_about = |pattern: &Pattern| directories.iter().any(|directory| pattern.matches(directory));
         let last = self.0.iter().rev().find(|(pattern, _)| is_about(pattern));
         last.is_some_and(|(_, is_kept)| !is_kept)
     }

@@ -19,7 +19,7 @@ enum Part {
     /// `*`: any characters. The flag allows slashes.
     Some(bool),
     /// `**/`: zero or more directories.
-    Folders,
+    Directories,
 }
 
 impl Pattern {
@@ -38,14 +38,14 @@ impl Pattern {
         Self::parse(text, false, true)
     }
 
-    fn parse(text: &str, has_folders: bool, is_flat: bool) -> Option<Self> {
+    fn parse(text: &str, has_directories: bool, is_flat: bool) -> Option<Self> {
         let mut parts = Vec::new();
         let mut rest = text.chars().peekable();
         while let Some(character) = rest.next() {
             parts.push(match character {
-                '*' if has_folders && rest.next_if_eq(&'*').is_some() => {
+                '*' if has_directories && rest.next_if_eq(&'*').is_some() => {
                     match rest.next_if_eq(&'/') {
-                        Some(_) => Part::Folders,
+                        Some(_) => Part::Directories,
                         None => Part::Some(true),
                     }
                 }
@@ -66,7 +66,7 @@ impl Pattern {
             _ => None,
         });
         let has_depth =
-            |part: &Part| matches!(part, Part::One('/') | Part::Some(true) | Part::Folders);
+            |part: &Part| matches!(part, Part::One('/') | Part::Some(true) | Part::Directories);
         literal.zip(prefix.chars()).all(|(expected, found)| expected == found)
             && (!prefix.contains('/') || self.0.iter().any(has_depth))
     }
@@ -83,12 +83,12 @@ impl Pattern {
             for end in 0..=text.len() {
                 let last = end.checked_sub(1).map(|index| text[index]);
                 next[end] = match (part, last) {
-                    (Part::Some(_) | Part::Folders, _) if reached[end] => true,
+                    (Part::Some(_) | Part::Directories, _) if reached[end] => true,
                     (_, None) => false,
                     (Part::Some(has_slashes), Some(last)) => {
                         next[end - 1] && (*has_slashes || last != '/')
                     }
-                    (Part::Folders, Some(last)) => was_reached && last == '/',
+                    (Part::Directories, Some(last)) => was_reached && last == '/',
                     (Part::One(wanted), Some(last)) => reached[end - 1] && last == *wanted,
                     (Part::Any(has_slashes), Some(last)) => {
                         reached[end - 1] && (*has_slashes || last != '/')

@@ -41,9 +41,9 @@ impl Trust {
     ///
     /// # Errors
     /// If there is none, or one is unreadable or invalid.
-    pub fn read(folder: &Path) -> Result<Self, TrustError> {
-        let read = |error| TrustError::Read(folder.to_owned(), error);
-        let mut files: Vec<PathBuf> = fs::read_dir(folder)
+    pub fn read(directory: &Path) -> Result<Self, TrustError> {
+        let read = |error| TrustError::Read(directory.to_owned(), error);
+        let mut files: Vec<PathBuf> = fs::read_dir(directory)
             .map_err(read)?
             .take(64)
             .map(|entry| entry.map(|entry| entry.path()))
@@ -64,7 +64,7 @@ impl Trust {
             keys.push(text);
         }
         match keys.is_empty() {
-            true => Err(TrustError::NoKeys(folder.to_owned())),
+            true => Err(TrustError::NoKeys(directory.to_owned())),
             false => Ok(Self(keys)),
         }
     }

@@ -45,14 +45,14 @@ impl Dtc {
     /// Applies `overlays` to `tree` in order and lists the enabled devices of the result. Fails if a
     /// `reg` property does not match the cell counts of its bus.
     pub(super) fn devices(&self, tree: &[u8], overlays: &[&[u8]]) -> Result<Vec<Device>> {
-        let folder = tempfile::tempdir()?;
-        let merged = folder.path().join("tree.dtb");
+        let directory = tempfile::tempdir()?;
+        let merged = directory.path().join("tree.dtb");
         fs::write(&merged, tree)?;
         if !overlays.is_empty() {
             let mut apply = Command::new(&self.fdtoverlay);
             apply.arg("-i").arg(&merged).arg("-o").arg(&merged);
             for (index, overlay) in overlays.iter().enumerate() {
-                let path = folder.path().join(format!("{index}.dtbo"));
+                let path = directory.path().join(format!("{index}.dtbo"));
                 fs::write(&path, overlay)?;
                 if index + 1 == overlays.len() {
                     self.remove_labels(&path)?;

@@ -58,11 +58,11 @@ pub(super) struct Overlays {
 }
 
 impl Overlays {
-    /// Compiles the sources in `folder` and adds the overlays in `packages`. Each must be listed in
+    /// Compiles the sources in `directory` and adds the overlays in `packages`. Each must be listed in
     /// `overlays.toml`.
-    pub(super) fn load(folder: &Path, packages: &Tree) -> Result<Self> {
+    pub(super) fn load(directory: &Path, packages: &Tree) -> Result<Self> {
         let dtc = Dtc::find()?;
-        let Manifest { mut overlays } = parse(&folder.join("overlays.toml"))?;
+        let Manifest { mut overlays } = parse(&directory.join("overlays.toml"))?;
         let mut listed = BTreeSet::new();
         for (name, overlay) in &mut overlays {
             let (file, blob) = if let Some(packaged) = &overlay.packaged {
@@ -71,14 +71,14 @@ impl Overlays {
                 (file, blob)
             } else {
                 let file = format!("{name}.dtso");
-                let blob = dtc.compile(&folder.join(&file))?;
+                let blob = dtc.compile(&directory.join(&file))?;
                 (file, blob)
             };
             overlay.blob = blob;
             listed.insert(file);
         }
         let mut files: Vec<_> = packages.below(PACKAGED).map(Into::into).collect();
-        for entry in fs::read_dir(folder)? {
+        for entry in fs::read_dir(directory)? {
             files.push(entry?.path());
         }
         for path in files {
@@ -86,7 +86,7 @@ impl Overlays {
             let is_overlay = path.extension().is_some_and(|kind| kind == "dtso" || kind == "dtbo");
             ensure!(!is_overlay || listed.contains(&file), "{file} is missing from overlays.toml");
         }
-        let exemptions: BTreeMap<String, Exemption> = parse(&folder.join("unbound-devices.toml"))?;
+        let exemptions: BTreeMap<String, Exemption> = parse(&directory.join("unbound-devices.toml"))?;
         let mut exempt = BTreeSet::new();
         for (name, exemption) in exemptions {
             ensure!(!exemption.reason.is_empty(), "unbound-devices.toml: [{name}] has no reason");
@@ -199,7 +199,7 @@ mod tests {
 
     /// Checks one overlay against `TREE`, and returns the error message if there is one.
     fn check(overlay: &str, files: &[(&str, &str)], config: &str, drivers: &[&str]) -> String {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let overlay = format!("/dts-v1/; /plugin/; {overlay}");
         let defaults = [
             ("tree.dts", TREE),
@@ -208,12 +208,12 @@ mod tests {
             ("unbound-devices.toml", ""),
         ];
         for (name, text) in defaults.iter().chain(files) {
-            fs::write(folder.path().join(name), text).unwrap();
+            fs::write(directory.path().join(name), text).unwrap();
         }
-        let blob = Dtc::find().unwrap().compile(&folder.path().join("tree.dts")).unwrap();
+        let blob = Dtc::find().unwrap().compile(&directory.path().join("tree.dts")).unwrap();
         let trees = [BoardTree { name: "board", soc: "bcm2711", blob: &blob }];
         let drivers = drivers.iter().map(|name| (*name).to_owned()).collect();
-        Overlays::load(folder.path(), &Tree::default())
+        Overlays::load(directory.path(), &Tree::default())
             .and_then(|overlays| overlays.check(&trees, config, &drivers))
             .map_or_else(|error| format!("{error:#}"), |()| String::new())
     }

@@ -13,7 +13,7 @@ const MEBIBYTES: usize = 128;
 const BOOT_FIRMWARE: &[&str] = &["start.elf", "fixup.dat", "start4.elf", "fixup4.dat"];
 /// Higher zstd levels take several times as long to save a few percent.
 const INITRAMFS_LEVEL: i32 = 9;
-const BOOT_FOLDER: &str = "usr/lib/raspi-firmware/";
+const BOOT_DIRECTORY: &str = "usr/lib/raspi-firmware/";
 
 /// The contents of a slot.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl Slot<'_> {
         }
         if self.kind == Kind::Rpi {
             for name in BOOT_FIRMWARE {
-                volume.file(name, self.packages.expect(&format!("{BOOT_FOLDER}{name}"))?);
+                volume.file(name, self.packages.expect(&format!("{BOOT_DIRECTORY}{name}"))?);
             }
         }
         for (path, overlay) in self.overlays {

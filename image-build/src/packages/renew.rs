@@ -165,16 +165,16 @@ pub(crate) fn renew(series: Option<&str>) -> Result<Vec<String>> {
 }
 
 /// Fetches and verifies the lists in a private apt directory, leaving the host's unchanged.
-fn update(folder: &Path, mirror: &str) -> Result<()> {
+fn update(directory: &Path, mirror: &str) -> Result<()> {
     for name in ["state/lists/partial", "cache/archives/partial"] {
-        fs::create_dir_all(folder.join(name))?;
+        fs::create_dir_all(directory.join(name))?;
     }
-    fs::write(folder.join("status"), "")?;
+    fs::write(directory.join("status"), "")?;
     let source = format!(
         "Types: deb\nURIs: {mirror}\nSuites: trixie trixie-backports sid\nComponents: main non-free-firmware\nArchitectures: arm64 amd64\nSigned-By: /usr/share/keyrings/debian-archive-keyring.gpg\n"
     );
-    fs::write(folder.join("bramble.sources"), source)?;
-    let path = |name: &str| folder.join(name).display().to_string();
+    fs::write(directory.join("bramble.sources"), source)?;
+    let path = |name: &str| directory.join(name).display().to_string();
     let options = [
         format!("Dir::Etc::sourcelist={}", path("bramble.sources")),
         "Dir::Etc::sourceparts=-".to_owned(),

@@ -29,12 +29,12 @@ pub(crate) fn write(
     version: &str,
     made_at: Timestamp,
 ) -> Result<[&'static str; 3]> {
-    let folder = image.with_file_name(".").canonicalize()?;
-    let local = format!("file://{}", percent_encode(folder.as_os_str().as_bytes(), ESCAPED));
+    let directory = image.with_file_name(".").canonicalize()?;
+    let local = format!("file://{}", percent_encode(directory.as_os_str().as_bytes(), ESCAPED));
     let list = offer(image, url.unwrap_or(&local), version, made_at)?;
     let files = [(ICON_NAME, ICON), (MANIFEST, &list), ("os_list.json", &list)];
     for (name, text) in files {
-        output::write(&folder.join(name), text)?;
+        output::write(&directory.join(name), text)?;
     }
     Ok(files.map(|(name, _)| name))
 }
@@ -101,11 +101,11 @@ mod tests {
 
     #[test]
     fn a_local_manifest_has_an_escaped_file_url() {
-        let folder = tempfile::Builder::new().suffix("my #1").tempdir().unwrap();
-        let image = folder.path().join("card.img.zst");
+        let directory = tempfile::Builder::new().suffix("my #1").tempdir().unwrap();
+        let image = directory.path().join("card.img.zst");
         fs::write(&image, zstd::encode_all(&[7][..], 1).unwrap()).unwrap();
         write(&image, None, "1.2.3", Timestamp::UNIX_EPOCH).unwrap();
-        let list = fs::read(folder.path().join(MANIFEST)).unwrap();
+        let list = fs::read(directory.path().join(MANIFEST)).unwrap();
         let list: Value = serde_json::from_slice(&list).unwrap();
         let url = list["os_list"][0]["url"].as_str().unwrap();
         assert!(url.starts_with("file:///") && url.ends_with("my%20%231/card.img.zst"), "{url}");
@@ -113,8 +113,8 @@ mod tests {
 
     #[test]
     fn the_list_has_the_images_url_and_checksums() {
-        let folder = tempfile::tempdir().unwrap();
-        let image = folder.path().join("card.img.zst");
+        let directory = tempfile::tempdir().unwrap();
+        let image = directory.path().join("card.img.zst");
         let packed = zstd::encode_all(&[7; 5_000][..], 1).unwrap();
         fs::write(&image, &packed).unwrap();
         let made_at = Timestamp::from_second(1_700_000_000).unwrap();

@@ -66,10 +66,10 @@ pub(super) fn collect() -> Result<String> {
 }
 
 /// Reads the licence files at any depth, because bundled C libraries have their own.
-fn licence_texts(folder: &Path) -> Result<Vec<String>> {
+fn licence_texts(directory: &Path) -> Result<Vec<String>> {
     let mut texts = Vec::new();
     for entry in
-        fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?
+        fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))?
     {
         let path = entry?.path();
         let name = file_name(&path).to_uppercase();
@@ -88,12 +88,12 @@ mod tests {
 
     #[test]
     fn licences_of_bundled_libraries_are_found() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir(folder.path().join("zstd")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join("zstd")).unwrap();
         for name in ["license-mit", "zstd/COPYING", "notice.rs", "README.md"] {
-            fs::write(folder.path().join(name), name).unwrap();
+            fs::write(directory.path().join(name), name).unwrap();
         }
-        let mut texts = licence_texts(folder.path()).unwrap();
+        let mut texts = licence_texts(directory.path()).unwrap();
         texts.sort();
         assert_eq!(texts, ["license-mit", "zstd/COPYING"]);
     }

@@ -45,10 +45,10 @@ pub(super) struct Package<'a> {
 impl Package<'_> {
     /// Writes the package to `out`.
     pub(super) fn write(&self, out: &Path) -> Result<()> {
-        let folder = tempfile::tempdir().context("cannot create a directory")?;
+        let directory = tempfile::tempdir().context("cannot create a directory")?;
         // This directory becomes `/` on installation, so all users need access.
-        fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755))?;
-        let root = Root(folder.path());
+        fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o755))?;
+        let root = Root(directory.path());
         root.put("usr/bin/bramble", 0o755, &read(self.binary)?)?;
         root.put("usr/lib/systemd/system/bramble.service", 0o644, service().as_bytes())?;
         root.put("usr/lib/systemd/network/05-bramble.network", 0o644, NETWORKD.as_bytes())?;
@@ -66,7 +66,7 @@ impl Package<'_> {
             root.put(&format!("DEBIAN/{name}"), 0o755, script.as_bytes())?;
         }
         let mut packer = Command::new(tools::find("dpkg-deb", "dpkg")?);
-        packer.args(["--root-owner-group", "-Zxz", "--build"]).arg(folder.path()).arg(out);
+        packer.args(["--root-owner-group", "-Zxz", "--build"]).arg(directory.path()).arg(out);
         packer.env("SOURCE_DATE_EPOCH", self.made_at.as_second().to_string());
         let status = packer.stdout(Stdio::null()).status().context("cannot start dpkg-deb")?;
         if !status.success() {
@@ -132,9 +132,9 @@ impl Root<'_> {
     fn put(&self, path: &str, mode: u32, content: &[u8]) -> Result<()> {
         let path = self.0.join(path);
         let write = || -> std::io::Result<()> {
-            for folder in path.ancestors().skip(1).take_while(|folder| *folder != self.0) {
-                fs::create_dir_all(folder)?;
-                fs::set_permissions(folder, fs::Permissions::from_mode(0o755))?;
+            for directory in path.ancestors().skip(1).take_while(|directory| *directory != self.0) {
+                fs::create_dir_all(directory)?;
+                fs::set_permissions(directory, fs::Permissions::from_mode(0o755))?;
             }
             fs::write(&path, content)?;
             fs::set_permissions(&path, fs::Permissions::from_mode(mode))
@@ -143,13 +143,13 @@ impl Root<'_> {
     }
 
     fn bytes(&self) -> Result<u64> {
-        let mut folders = vec![self.0.to_owned()];
+        let mut directories = vec![self.0.to_owned()];
         let mut bytes = 0;
-        while let Some(folder) = folders.pop() {
-            for entry in fs::read_dir(folder)? {
+        while let Some(directory) = directories.pop() {
+            for entry in fs::read_dir(directory)? {
                 let entry = entry?;
                 match entry.file_type()?.is_dir() {
-                    true => folders.push(entry.path()),
+                    true => directories.push(entry.path()),
                     false => bytes += entry.metadata()?.len(),
                 }
             }
@@ -172,13 +172,13 @@ mod tests {
     #[test]
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn a_package_has_the_program_its_service_and_its_manual() {
-        let folder = tempfile::tempdir().unwrap();
-        let manual = folder.path().join("manual");
+        let directory = tempfile::tempdir().unwrap();
+        let manual = directory.path().join("manual");
         fs::create_dir(&manual).unwrap();
         for name in ["bramble.1", "bramble-top.1", "bramble.bash", "_bramble", "bramble.fish"] {
             fs::write(manual.join(name), name).unwrap();
         }
-        let binary = folder.path().join("bramble");
+        let binary = directory.path().join("bramble");
         fs::write(&binary, "a program").unwrap();
         let package = |out: &Path| {
             let made_at = Timestamp::from_second(1_700_000_000).unwrap();
@@ -189,8 +189,8 @@ mod tests {
                 .unwrap();
             fs::read(out).unwrap()
         };
-        let out = folder.path().join("first.deb");
-        assert!(package(&out) == package(&folder.path().join("second.deb")), "it is reproducible");
+        let out = directory.path().join("first.deb");
+        assert!(package(&out) == package(&directory.path().join("second.deb")), "it is reproducible");
         let mut files = Tree::default();
         files.unpack(&out).unwrap();
         assert_eq!(files.expect("usr/bin/bramble").unwrap(), b"a program");

@@ -72,8 +72,8 @@ mod tests {
 
     #[test]
     fn only_an_intact_release_is_signed_and_only_with_a_trusted_key() {
-        let folder = tempfile::tempdir().unwrap();
-        let (out, other) = (folder.path().join("dist"), folder.path().join("other"));
+        let directory = tempfile::tempdir().unwrap();
+        let (out, other) = (directory.path().join("dist"), directory.path().join("other"));
         keys::create_missing(&out).unwrap();
         keys::create_missing(&other).unwrap();
         let [slot, image, update] =

@@ -23,8 +23,8 @@ pub(crate) struct Built {
 impl Built {
     /// Builds both for `board`.
     pub(crate) fn new(board: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name).display().to_string();
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name).display().to_string();
         build(board, &["--raw", "--out", &path("card.img"), "--slot", &path("slot.img")]);
         let read = |name: &str| fs::read(path(name)).unwrap();
         Self { image: read("card.img"), slot: read("slot.img") }
@@ -71,8 +71,8 @@ pub(crate) fn build(board: &str, arguments: &[&str]) {
         Command::new(program).args(["image", "busybox", "--board", board]).output().unwrap();
     assert!(busybox.status.success(), "{}", String::from_utf8_lossy(&busybox.stderr));
     let firmware = String::from_utf8(busybox.stdout).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let key = folder.path().join("current.pub");
+    let directory = tempfile::tempdir().unwrap();
+    let key = directory.path().join("current.pub");
     fs::write(&key, "a key\n").unwrap();
     let built = Command::new(program)
         .args(["image", "--board", board, "--firmware", firmware.trim(), "--version", "9.8.7"])

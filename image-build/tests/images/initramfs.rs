@@ -32,8 +32,8 @@ impl Initramfs {
             if name == "TRAILER!!!" {
                 return Self(files);
             }
-            let folder = name.rsplit_once('/').map(|(folder, _)| folder.to_owned());
-            assert!(folder.is_none_or(|folder| files.contains_key(&folder)), "{name}");
+            let directory = name.rsplit_once('/').map(|(directory, _)| directory.to_owned());
+            assert!(directory.is_none_or(|directory| files.contains_key(&directory)), "{name}");
             files.insert(name, archive[content..content + size].to_vec());
             at = (content + size).next_multiple_of(4);
         }
@@ -46,11 +46,11 @@ impl Initramfs {
 
     /// The modules in `modules.dep`, by name. Checks that each file exists.
     pub(crate) fn modules(&self) -> BTreeMap<String, Module> {
-        let folder = self.folder();
+        let directory = self.directory();
         let index = self.text("modules.dep");
         let modules = index.lines().map(|line| {
             let (path, needs) = line.split_once(':').unwrap();
-            self.file(&format!("{folder}/{path}"));
+            self.file(&format!("{directory}/{path}"));
             let needs = needs.split_whitespace().map(str::to_owned).collect();
             (name(path), Module { path: path.to_owned(), needs })
         });
@@ -59,7 +59,7 @@ impl Initramfs {
 
     /// The decompressed content of a module.
     pub(crate) fn module(&self, name: &str) -> Vec<u8> {
-        let path = format!("{}/{}", self.folder(), self.modules()[name].path);
+        let path = format!("{}/{}", self.directory(), self.modules()[name].path);
         liblzma::decode_all(self.file(&path)).unwrap()
     }
 
@@ -69,11 +69,11 @@ impl Initramfs {
     }
 
     fn text(&self, index: &str) -> String {
-        String::from_utf8(self.file(&format!("{}/{index}", self.folder())).to_vec()).unwrap()
+        String::from_utf8(self.file(&format!("{}/{index}", self.directory())).to_vec()).unwrap()
     }
 
     /// The only directory in `lib/modules`.
-    fn folder(&self) -> String {
+    fn directory(&self) -> String {
         let is_release = |path: &&String| {
             path.strip_prefix("lib/modules/").is_some_and(|release| !release.contains('/'))
         };

@@ -71,14 +71,14 @@ mod tests {
 
     /// The compressed image matches the raw one and has a checksum file.
     fn is_the_same_compressed(built: &Built, board: &str) {
-        let folder = tempfile::tempdir().unwrap();
-        let out = folder.path().join("card.img.zst");
+        let directory = tempfile::tempdir().unwrap();
+        let out = directory.path().join("card.img.zst");
         crate::builder::build(board, &["--profile", "quick", "--out", out.to_str().unwrap()]);
         let mut image = Vec::new();
         let mut decoder = zstd::Decoder::new(fs::File::open(&out).unwrap()).unwrap();
         decoder.read_to_end(&mut image).unwrap();
         assert!(image == built.image);
-        let sum = fs::read_to_string(folder.path().join("card.img.zst.sha256")).unwrap();
+        let sum = fs::read_to_string(directory.path().join("card.img.zst.sha256")).unwrap();
         let digest = ring::digest::digest(&ring::digest::SHA256, &fs::read(&out).unwrap());
         assert_eq!(sum, format!("{}  card.img.zst\n", hex::encode(digest)));
     }

@@ -47,15 +47,15 @@ fn overlay(built: &Built, name: &str) -> Vec<u8> {
 
 /// The sorted source of `tree` with `overlays` applied, without the names of the board and its GPIO lines.
 fn source(built: &Built, tree: &str, overlays: &[&str]) -> String {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let run = |program: &str, arguments: &[&str]| {
-        let output = Command::new(program).args(arguments).current_dir(&folder).output().unwrap();
+        let output = Command::new(program).args(arguments).current_dir(&directory).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     };
-    fs::write(folder.path().join("tree"), built.file(SLOT_A, &format!("{tree}.dtb"))).unwrap();
+    fs::write(directory.path().join("tree"), built.file(SLOT_A, &format!("{tree}.dtb"))).unwrap();
     for name in overlays {
-        fs::write(folder.path().join("overlay"), overlay(built, name)).unwrap();
+        fs::write(directory.path().join("overlay"), overlay(built, name)).unwrap();
         run("fdtoverlay", &["-i", "tree", "-o", "tree", "overlay"]);
     }
     let text = run("dtc", &["-q", "-s", "-I", "dtb", "-O", "dts", "tree"]);

@@ -53,9 +53,9 @@ impl Cluster {
 
     /// Each of these nodes keeps its data on the first of two USB disks, named by [`disk`].
     pub fn start_on_disks(seed: u64, nodes: &[u8]) -> Self {
-        let mut cluster = Self::start_with(seed, |folder, node, settings| {
+        let mut cluster = Self::start_with(seed, |directory, node, settings| {
             let disks = [(disk(node), 2048), (format!("spare{node}"), 64)];
-            let disks = disks.map(|(name, size)| UsbDisk::blank(folder, &name, size));
+            let disks = disks.map(|(name, size)| UsbDisk::blank(directory, &name, size));
             settings.disks.extend(disks.into_iter().filter(|_| nodes.contains(&node)));
         });
         for &node in nodes {
@@ -83,8 +83,8 @@ impl Cluster {
     /// `adjust` gets the test's directory, a node's number and its settings.
     pub fn start_with(seed: u64, adjust: impl Fn(&Path, u8, &mut Settings)) -> Self {
         let segment = Segment::new();
-        println!("console logs: {}", segment.folder().display());
-        write_image(segment.folder());
+        println!("console logs: {}", segment.directory().display());
+        write_image(segment.directory());
         let boards = start_together([1, 2].map(|node| board(&segment, node, seed, &adjust)).into());
         let has_joined = || boards.iter().any(|board| board.console().says(HAS_STANDBY));
         wait_at(PACE, "the nodes form one cluster", TIMEOUT, String::new, has_joined);
@@ -176,9 +176,9 @@ impl Cluster {
 
     /// The response of a node's API; empty if the request fails.
     pub fn fetch(&self, node: u8, path: &str) -> String {
-        let (folder, seconds) = (self.computer.folder.display(), POLL_TIMEOUT.as_secs());
+        let (directory, seconds) = (self.computer.directory.display(), POLL_TIMEOUT.as_secs());
         let options =
-            format!("--fail --max-time {seconds} --cert {folder}/cert.pem --key {folder}/key.pem");
+            format!("--fail --max-time {seconds} --cert {directory}/cert.pem --key {directory}/key.pem");
         let url = format!("https://{}:2376{path}", dhcp::address(node));
         self.computer.browse(&url, &options.split(' ').collect::<Vec<_>>()).1
     }
@@ -238,7 +238,7 @@ impl Cluster {
 
     /// Gives a node the image and its probe.
     fn prepare(&self, node: u8) {
-        let archive = self.segment.folder().join("sqlite.tar").display().to_string();
+        let archive = self.segment.directory().join("sqlite.tar").display().to_string();
         self.wait("the node loads the image", || {
             self.client("docker", node, &["load", "--input", &archive]).is_ok()
         });
@@ -298,7 +298,7 @@ fn board(
         seed: seed.rotate_left(node.into()),
         ..Settings::default()
     };
-    adjust(segment.folder(), node, &mut settings);
+    adjust(segment.directory(), node, &mut settings);
     let board = Machine::with(segment, node, settings);
     let (name, key) = (name(node), segment.key());
     let config = format!("[board]\nhostname = '{name}'\n[cluster]\nkey = '{key}'\n{ADMIN_CONFIG}");
@@ -306,7 +306,7 @@ fn board(
     board
 }
 
-fn write_image(folder: &Path) {
+fn write_image(directory: &Path) {
     let root = tempfile::tempdir().expect("a directory");
     let archive = given("BRAMBLE_SQLITE_ARM64").display().to_string();
     let files = run("tar", &["-xvf", &archive, "-C", &root.path().display().to_string()]);
@@ -319,6 +319,6 @@ fn write_image(folder: &Path) {
         let content = fs::read(root.path().join(path)).expect("the file was extracted");
         image = image.file(&format!("/{path}"), FileContent::Bytes(content), 0o755);
     }
-    let file = BufWriter::new(File::create(folder.join("sqlite.tar")).expect("a file"));
+    let file = BufWriter::new(File::create(directory.join("sqlite.tar")).expect("a file"));
     image.write_archive(&IMAGE.parse().expect("a name"), file).expect("the archive is written");
 }

@@ -94,7 +94,7 @@ fn drain(cluster: &Cluster) {
 
 /// Returns the directory's files.
 fn deploy_directory(cluster: &Cluster, node: u8) -> String {
-    let directory = cluster.segment.folder().join("files");
+    let directory = cluster.segment.directory().join("files");
     fs::create_dir(&directory).expect("a directory");
     fs::write(directory.join("deployed"), "from the stack").expect("a file");
     cluster.bramble(&format!("volume create {DIRECTORY} --node {}", name(node)));
@@ -118,7 +118,7 @@ fn a_stack_directory_is_converted_moved_restored_and_removed() {
     println!("{}", cluster.bramble(&convert));
     assert_eq!(list_files(&cluster).1, files);
 
-    let backup = cluster.segment.folder().join("files.tar").display().to_string();
+    let backup = cluster.segment.directory().join("files.tar").display().to_string();
     cluster.bramble(&format!("volume backup {DIRECTORY} --to {backup}"));
     edit("echo not flushed >deployed");
     let (node, changed) = list_files(&cluster);
@@ -141,7 +141,7 @@ fn restore_large_upload(cluster: &Cluster) {
     let node = list_files(cluster).0;
     let edit = |script| cluster.shell(node, &format!("enter_files && {script}"));
     let checksum = edit("head -c 18000000 /dev/zero | tr '\\0' x >large && md5sum large");
-    let backup = cluster.segment.folder().join("large.tar.zst").display().to_string();
+    let backup = cluster.segment.directory().join("large.tar.zst").display().to_string();
     cluster.bramble(&format!("volume backup {DIRECTORY} --to {backup}"));
     assert!(fs::metadata(&backup).unwrap().len() < 1 << 20);
     edit("echo changed >>large");

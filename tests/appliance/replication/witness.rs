@@ -26,14 +26,14 @@ impl Witness {
         let namespace = format!("{}-{NAME}", segment.namespace());
         run("ip", &["netns", "add", &namespace]);
         segment.lay_cable(&namespace, &["10.77.0.3/24"]);
-        let log = File::create(segment.folder().join("witness.log")).expect("a log");
+        let log = File::create(segment.directory().join("witness.log")).expect("a log");
         let program = given("BRAMBLE_BINARY").display().to_string();
         let mut command = in_namespace(&namespace, "KILL", &program);
         command
             .args(["witness", "--hostname", NAME, "--token", token, "--join"])
             .arg(format!("{}:7420", dhcp::address(1)))
             .arg("--data-dir")
-            .arg(segment.folder().join(NAME))
+            .arg(segment.directory().join(NAME))
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a log"))
             .stderr(log);

@@ -30,7 +30,7 @@ impl Cluster {
     }
 
     pub fn deploy(&self, stack: &str, compose: &str) {
-        let file = self.segment.folder().join(format!("{stack}.yml"));
+        let file = self.segment.directory().join(format!("{stack}.yml"));
         fs::write(&file, compose).expect("the Compose file is written");
         self.bramble(&format!("stack deploy --detach -c {} {stack}", file.display()));
     }

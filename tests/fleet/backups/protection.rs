@@ -22,7 +22,7 @@ const DB: &str = "
 ";
 
 fn deploy(lab: &Lab, text: &str) {
-    let file = lab.folder().join("compose.yaml");
+    let file = lab.directory().join("compose.yaml");
     fs::write(&file, text).unwrap();
     lab.bramble(&["stack", "deploy", "--prune", "-c", file.to_str().unwrap(), "shop"]);
 }
@@ -116,9 +116,9 @@ fn backups_outlive_their_stack(lab: &Lab) {
 }
 
 fn every_form_of_target_is_checked(lab: &Lab) {
-    let (link, mount_point) = (lab.folder().join("usb"), lab.folder().join("empty"));
+    let (link, mount_point) = (lab.directory().join("usb"), lab.directory().join("empty"));
     let plug_in = |name: &str| {
-        fs::create_dir_all(lab.folder().join(name)).unwrap();
+        fs::create_dir_all(lab.directory().join(name)).unwrap();
         let _ = fs::remove_file(&link);
         symlink(name, &link).unwrap();
     };
@@ -147,7 +147,7 @@ fn every_form_of_target_is_checked(lab: &Lab) {
 
 fn a_node_without_its_disk_stores_nothing(lab: &Lab) {
     // An appliance creates this file when it runs from memory.
-    fs::write(lab.folder().join("1/data/diskless"), "").unwrap();
+    fs::write(lab.directory().join("1/data/diskless"), "").unwrap();
     lab.kill(1);
     lab.start(1);
     lab.wait("the node reports it", || {

@@ -14,7 +14,7 @@ pub(super) struct Avahi(Child);
 impl Avahi {
     pub(super) fn start(home: &Home, hostname: &str) -> Self {
         let lab = &home.project.lab;
-        let settings = lab.folder().join("avahi.conf");
+        let settings = lab.directory().join("avahi.conf");
         let text = format!(
             "[server]\nhost-name={hostname}\nenable-dbus=no\nuse-ipv6=no\n[wide-area]\nenable-wide-area=no\n"
         );

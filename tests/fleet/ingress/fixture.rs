@@ -25,7 +25,7 @@ printf 'Content-Type: text/plain\r\n\r\n%s for %s' "$APP" "$HTTP_X_FORWARDED_FOR
 /// Packs `$BRAMBLE_CADDY` as the proxy's image. Call it before the first route, so that nothing is
 /// pulled. ACME stays off, which is its default.
 pub(crate) fn prepare(lab: &Lab) {
-    let archive = lab.folder().join("caddy.tar");
+    let archive = lab.directory().join("caddy.tar");
     caddy_image::write(&archive);
     lab.docker(1, &["load", "-i", archive.to_str().unwrap()]);
     fs::remove_file(archive).unwrap();

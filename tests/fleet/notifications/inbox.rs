@@ -24,9 +24,9 @@ pub(crate) struct Inbox {
 impl Inbox {
     pub(crate) fn start(lab: &Lab) -> Self {
         let mut inbox = Self { computer: Computer::beside(lab), servers: Vec::new() };
-        fs::create_dir_all(&inbox.computer.folder).unwrap();
+        fs::create_dir_all(&inbox.computer.directory).unwrap();
         assert!(inbox.spawn("openssl", CERTIFICATE).wait().unwrap().success());
-        fs::write(inbox.computer.folder.join("users"), "home:sesame42\n").unwrap();
+        fs::write(inbox.computer.directory.join("users"), "home:sesame42\n").unwrap();
         let program = env::var("BRAMBLE_NTFY").expect("BRAMBLE_NTFY: use `tests/run fleet`");
         let options = "serve --listen-http :2586 --visitor-request-limit-exempt-hosts 10.67.0.0/24";
         inbox.servers.push(inbox.spawn(&program, options));
@@ -51,7 +51,7 @@ impl Inbox {
 
     /// Adds a channel for each server, and sets both delays.
     pub(crate) fn subscribe(&self, project: &Project, delay: &str) {
-        let ca = self.computer.folder.join("ca.pem");
+        let ca = self.computer.directory.join("ca.pem");
         project.run(&format!(
             "bramble settings set notify.delay={delay} notify.resolve-delay={delay} \
              && bramble notify add ntfy {NTFY}/alerts --no-test \
@@ -105,7 +105,7 @@ impl Inbox {
 
     fn spawn(&self, program: &str, options: &str) -> Child {
         let mut command = self.computer.command(program);
-        command.args(options.split_whitespace()).current_dir(&self.computer.folder);
+        command.args(options.split_whitespace()).current_dir(&self.computer.directory);
         command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
     }
 }

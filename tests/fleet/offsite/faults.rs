@@ -75,7 +75,7 @@ fn failed_and_interrupted_attempts_are_not_backups() {
     let status = lab.get(1, "/bramble/offsite").unwrap();
     assert!(status["AddedBytes"].as_u64().unwrap() < 100_000, "{status}");
     assert_eq!(status["Warnings"], serde_json::json!([]));
-    let visible = format!("{status}{}", fs::read_to_string(lab.folder().join("1/log")).unwrap());
+    let visible = format!("{status}{}", fs::read_to_string(lab.directory().join("1/log")).unwrap());
     assert!(!visible.contains(&project.run("cat disk/key")) && !visible.contains("PRIVATE KEY"));
 
     project.run("bramble offsite run --detach");

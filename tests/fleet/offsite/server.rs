@@ -38,7 +38,7 @@ impl RestSite {
         let mut unshare = site.computer.command("unshare");
         unshare.args(["--mount", "--pid", "--kill-child", "sh", "-ec", SERVERS]);
         unshare.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/fleet/offsite/server.py"));
-        unshare.arg(site.project.lab.folder().join("1/paused"));
+        unshare.arg(site.project.lab.directory().join("1/paused"));
         let servers = unshare.current_dir(&disk).stderr(Stdio::null()).spawn().unwrap();
         let rest = Self { site, servers, disk };
         rest.site.project.await_output("nsenter --net=../net/computer ss -Hltn", ":8000");
@@ -62,7 +62,7 @@ impl RestSite {
     }
 
     pub(crate) fn is_paused(&self) -> bool {
-        let marks = fs::read_dir(self.site.project.lab.folder().join("1/paused"));
+        let marks = fs::read_dir(self.site.project.lab.directory().join("1/paused"));
         marks.is_ok_and(|mut marks| marks.next().is_some())
     }
 
@@ -87,7 +87,7 @@ impl RestSite {
             ("resumed", "held-locks", false),
         ] {
             project.lab.wait(&format!("the backup reaches the step `{name}`"), || {
-                let has_ended = project.lab.folder().join("project/status").exists();
+                let has_ended = project.lab.directory().join("project/status").exists();
                 assert!(!has_ended, "{}", project.run("cat output"));
                 let mut marks = ["held-locks", "held-snapshots"].into_iter();
                 let Some(mark) = marks.find(|mark| self.path(mark).exists()) else { return false };
@@ -106,7 +106,7 @@ impl RestSite {
 
     /// Writes 2 kB of random bytes to each numbered file of a volume.
     pub(crate) fn fill(&self, volume: &str, numbers: impl Iterator<Item = usize>) {
-        let data = self.site.project.lab.folder().join(format!("1/data/volumes/{volume}/data"));
+        let data = self.site.project.lab.directory().join(format!("1/data/volumes/{volume}/data"));
         let (mut random, mut content) = (File::open("/dev/urandom").unwrap(), [0; 2_000]);
         for number in numbers {
             let directory = data.join((number / 1_000).to_string());

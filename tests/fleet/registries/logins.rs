@@ -32,7 +32,7 @@ struct Registry {
 impl Registry {
     fn start(project: &Project, port: u16, password: Password) -> Self {
         let (lab, address) = (&project.lab, format!("127.0.0.1:{port}"));
-        let directory = lab.folder().join(format!("registry-{port}"));
+        let directory = lab.directory().join(format!("registry-{port}"));
         fs::create_dir_all(&directory).unwrap();
         let auth = format!(
             "auth:\n  htpasswd:\n    realm: lab\n    path: {}/users\n",

@@ -66,7 +66,7 @@ impl Fixture {
             let name = service["Spec"]["Name"].as_str().unwrap();
             report["running"][name] = running_task(lab, name).unwrap_or_default()["ID"].take();
         }
-        fs::write(lab.folder().join(REPORT), report.to_string()).unwrap();
+        fs::write(lab.directory().join(REPORT), report.to_string()).unwrap();
         let out = std::env::var_os("BRAMBLE_FIXTURES_OUT").expect("use tests/run fixtures");
         let mut command = tar(lab, Path::new(&out), name);
         command.args(["--create", "--sparse", "--sort=name", "-I", "zstd -19", REPORT]);
@@ -84,7 +84,7 @@ impl Fixture {
         let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fixtures");
         let output = tar(&lab, &directory, name).arg("--extract").output().unwrap();
         assert!(output.status.success(), "{}", both(&output));
-        let report = serde_json::from_slice(&fs::read(lab.folder().join(REPORT)).unwrap()).unwrap();
+        let report = serde_json::from_slice(&fs::read(lab.directory().join(REPORT)).unwrap()).unwrap();
         Self { lab, report }
     }
 
@@ -118,7 +118,7 @@ impl Fixture {
 fn tar(lab: &Lab, directory: &Path, name: &str) -> Command {
     let mut command = Command::new("tar");
     command.args(["--numeric-owner", "--xattrs", "--xattrs-include=*", "--file"]);
-    command.arg(directory.join(format!("{name}.tar.zst"))).arg("-C").arg(lab.folder());
+    command.arg(directory.join(format!("{name}.tar.zst"))).arg("-C").arg(lab.directory());
     command
 }
 

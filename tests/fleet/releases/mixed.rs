@@ -121,7 +121,7 @@ fn the_previous_cli_drives_this_release() {
         let output = cli(line);
         assert!(output.contains(expected), "bramble {line} lacks `{expected}`:\n{output}");
     };
-    let file = |name: &str| lab.folder().join(name).display().to_string();
+    let file = |name: &str| lab.directory().join(name).display().to_string();
     fs::write(file("text"), "content").unwrap();
     load_image(&lab, "journal");
 

@@ -82,13 +82,13 @@ fn format_2_cluster() {
     let lab = release.cluster(2);
     load_image(&lab, "journal");
     load_image(&lab, "spare");
-    let file = lab.folder().join("content");
+    let file = lab.directory().join("content");
     for (kind, name) in [("secret", "password"), ("config", "settings")] {
         fs::write(&file, format!("a {kind}\n")).unwrap();
         docker(&lab, &format!("{kind} create {name} {}", file.display()));
     }
     docker(&lab, "network create -d overlay back");
-    let credential = lab.folder().join("laptop");
+    let credential = lab.directory().join("laptop");
     release.run(&lab, &format!("cluster access add laptop --out {}", credential.display()));
     schedule_only_on(&lab, &[2]);
     let options = "--mount src=db,dst=/data --secret password --config settings --network back";

@@ -28,7 +28,7 @@ impl Release {
                  labels = {{ shelf = \"top\" }}\n\n[cluster]\nkey = \"{}\"\n",
                 "ab".repeat(32)
             );
-            fs::write(lab.folder().join(format!("{node}/bramble.toml")), settings).unwrap();
+            fs::write(lab.directory().join(format!("{node}/bramble.toml")), settings).unwrap();
             self.restart(&lab, node);
             lab.wait("the node joins", || {
                 let Some(nodes) = lab.get(node, "/nodes") else { return false };
@@ -44,7 +44,7 @@ impl Release {
     /// Cuts a node's power and starts it on this release.
     pub(super) fn restart(&self, lab: &Lab, node: u8) {
         lab.kill(node);
-        self.run(lab, &format!("lab --dir {} start {node}", lab.folder().display()));
+        self.run(lab, &format!("lab --dir {} start {node}", lab.directory().display()));
         // The `lab start` of earlier releases does not bring the link back up.
         lab.heal(node);
     }
@@ -67,5 +67,5 @@ pub(super) fn stopped_lab(nodes: u8) -> Lab {
 }
 
 pub(super) fn data_directory(lab: &Lab, node: u8) -> PathBuf {
-    lab.folder().join(format!("{node}/data"))
+    lab.directory().join(format!("{node}/data"))
 }

@@ -85,7 +85,7 @@ pub(super) fn record() {
 fn its_nodes_keep_volumes_revisions_routes_and_backups() {
     let fixture = Fixture::unpack("db183701-cluster", 2);
     let lab = &fixture.lab;
-    let stored = std::fs::read_dir(lab.folder().join("1/data/volumes/backups/data")).unwrap();
+    let stored = std::fs::read_dir(lab.directory().join("1/data/volumes/backups/data")).unwrap();
     let stored =
         Vec::from_iter(stored.map(|file| file.unwrap().file_name().into_string().unwrap()));
     fixture.start();

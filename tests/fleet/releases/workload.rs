@@ -38,11 +38,11 @@ pub(super) fn docker_on(lab: &Lab, node: u8, line: &str) -> String {
 }
 
 pub(super) fn load_image(lab: &Lab, name: &str) {
-    let archive = lab.folder().join("image.tar");
+    let archive = lab.directory().join("image.tar");
     ImageBuilder::new()
         .file("/script", FileContent::Bytes(SCRIPT.into()), 0o644)
         .file("/image", FileContent::Bytes(name.into()), 0o644)
-        .folder("/data", 0o755)
+        .directory("/data", 0o755)
         .command(["/busybox", "sh", "/script"])
         .write_archive(&name.parse().unwrap(), File::create(&archive).unwrap())
         .unwrap();

@@ -29,7 +29,7 @@ fn a_gigabyte_is_backed_up_about_as_fast_as_by_tar_and_zstd() {
             }
             ours.push(backup.join().expect("the backup succeeds"));
         });
-        theirs.push(tar_and_zstd(&data, &lab.folder().join("reference.tar.zst")));
+        theirs.push(tar_and_zstd(&data, &lab.directory().join("reference.tar.zst")));
     }
     println!("bramble: {ours:?}; tar | zstd: {theirs:?}");
     figures::tell("backup-time", median(ours) / median(theirs), "times");
@@ -56,7 +56,7 @@ fn fill(lab: &Lab, name: &str, files: usize, bytes: usize) -> PathBuf {
     let labels = ["--label=bramble.backup=@yearly", "--label=bramble.backup.to=backups:"];
     lab.bramble(&[&["volume", "create", name][..], &labels].concat());
     back_up(lab, name);
-    let data = lab.folder().join(format!("1/data/volumes/{name}/data"));
+    let data = lab.directory().join(format!("1/data/volumes/{name}/data"));
     let rows =
         (0_u64..).flat_map(|row| format!("{row},sensor,{}\n", row * row % 9_973).into_bytes());
     let mut content: Vec<u8> = rows.take(bytes).collect();

@@ -22,7 +22,7 @@ const IMAGE_BYTES: usize = 180_000_000;
 fn loading_a_gzip_archive_is_compared_with_dockerd() {
     let (lab, dockerd) = (Lab::up(1), Dockerd::start());
     let hosts = [lab.docker_host(1), dockerd.host()];
-    let archive = lab.folder().join("large.tar.gz");
+    let archive = lab.directory().join("large.tar.gz");
     // Machine code compresses about as well as a typical image.
     let code = fs::read(binary()).expect("the binary is readable");
     let mut times = [Vec::new(), Vec::new()];
@@ -32,7 +32,7 @@ fn loading_a_gzip_archive_is_compared_with_dockerd() {
         let image = ImageBuilder::new().file("/data", FileContent::Bytes(content), 0o644);
         // Debian's dockerd reads only the format of `docker save`, which a third daemon writes.
         let converter = Lab::up(1);
-        let plain = converter.folder().join("large.tar").display().to_string();
+        let plain = converter.directory().join("large.tar").display().to_string();
         let file = File::create(&plain).expect("a file");
         image.write_archive(&"large".parse().expect("a name"), file).expect("an image");
         converter.docker(1, &["load", "--input", &plain]);
@@ -56,7 +56,7 @@ fn starting_fifty_replicas_is_compared_with_dockerd() {
     let lab = Lab::with_whoami(1);
     let computer = Computer::beside(&lab);
     let dockerd = Dockerd::on(&computer);
-    let archive = lab.folder().join("saved.tar");
+    let archive = lab.directory().join("saved.tar");
     let archive = archive.to_str().expect("a path");
     lab.docker(1, &["save", "--output", archive, "whoami"]);
     dockerd.docker(&["load", "--input", archive]);

@@ -17,7 +17,7 @@ const FILES: &str = "http://localhost/bramble/volumes/large/files";
 fn a_large_directory_shows_its_first_page_at_once() {
     let project = Project::new(2);
     project.run("bramble volume create large --node board2");
-    let data = project.lab.folder().join("2/data/volumes/large/data");
+    let data = project.lab.directory().join("2/data/volumes/large/data");
     for number in 0..100_000 {
         File::create(data.join(format!("IMG_{number:06}.jpg"))).expect("a file");
     }

@@ -37,7 +37,7 @@ fn an_import_keeps_up_with_tar_over_ssh() {
         "{enter} $IMPORT -y -H tcp://10.67.0.1:2376 --cert-path {}",
         computer.bundle("old").display()
     ));
-    host.run(&format!("diff -r data {}/1/data/volumes/shop.data/data", lab.folder().display()));
+    host.run(&format!("diff -r data {}/1/data/volumes/shop.data/data", lab.directory().display()));
     figures::tell("import", ours, "s");
     figures::tell("import-ratio", ours / reference, "times");
 }

@@ -107,7 +107,7 @@ fn a_published_port_handles_more_connections_with_less_cpu_than_dockers() {
     let lab = with_busybox(2);
     let computer = Computer::beside(&lab);
     let dockerd = Dockerd::on(&computer);
-    let archive = lab.folder().join("saved.tar");
+    let archive = lab.directory().join("saved.tar");
     let archive = archive.to_str().expect("a path");
     lab.docker(1, &["save", "--output", archive, "busybox"]);
     dockerd.docker(&["load", "--input", archive]);

@@ -121,7 +121,7 @@ impl Etcd {
             "--initial-advertise-peer-urls",
             &peer(board),
         ]);
-        etcd.arg("--data-dir").arg(lab.folder().join(board.to_string()).join("etcd"));
+        etcd.arg("--data-dir").arg(lab.directory().join(board.to_string()).join("etcd"));
         Self(etcd.stderr(Stdio::null()).spawn().expect("etcd starts"))
     }
 

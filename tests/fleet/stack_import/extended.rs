@@ -223,7 +223,7 @@ fn another_architecture_needs_a_build_and_consent() {
     let host = OldHost::new(SMALL);
     let platform =
         bramble_cluster::Platform { os: "linux".to_owned(), architecture: "riscv64".to_owned() };
-    let image = bramble_images::ImageBuilder::new().platform(platform).folder("tmp", 0o1777);
+    let image = bramble_images::ImageBuilder::new().platform(platform).directory("tmp", 0o1777);
     host.load(&image, "app");
     host.run("mkdir data; compose up --no-start --pull never");
     host.refused("$IMPORT -y", "is for riscv64");

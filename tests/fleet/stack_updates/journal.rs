@@ -60,7 +60,7 @@ impl Journal {
         let (project, lab) = (&this.project, &this.project.lab);
         (1..=lab.boards).for_each(|node| this.start_registry(node));
         this.publish("works");
-        images::write(&images::postgres(), "postgres", lab.folder());
+        images::write(&images::postgres(), "postgres", lab.directory());
         project.write(
             "own/compose.yml",
             &COMPOSE.replace("IMAGE", IMAGE).replace("NODE", &format!("board{}", lab.boards)),
@@ -76,7 +76,7 @@ impl Journal {
     pub(super) fn start_registry(&self, node: u8) {
         let lab = &self.project.lab;
         let mut server = lab.on_board(node, "docker-registry");
-        server.arg("serve").arg(registry::configure(lab.folder(), "127.0.0.1:5001", ""));
+        server.arg("serve").arg(registry::configure(lab.directory(), "127.0.0.1:5001", ""));
         self.registries
             .lock()
             .unwrap()
@@ -87,7 +87,7 @@ impl Journal {
     /// Moves the tag to a new version, and returns its number.
     pub(super) fn publish(&self, behaviour: &str) -> usize {
         let (lab, version) = (&self.project.lab, self.versions.fetch_add(1, Ordering::Relaxed) + 1);
-        let archive = images::write(&images::journal(version, behaviour), "journal", lab.folder());
+        let archive = images::write(&images::journal(version, behaviour), "journal", lab.directory());
         let mut copy = lab.on_board(1, "skopeo");
         copy.args(["--insecure-policy", "copy", "--preserve-digests", "--dest-tls-verify=false"]);
         let output = copy

@@ -52,26 +52,26 @@ pub(crate) struct Board {
     /// Dials the node's blob source.
     pub(crate) blobs: Dial,
     supervisor: Child,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Board {
     /// Returns a node and the listener for its agent's sessions.
     pub(crate) async fn start() -> (Self, Door) {
         assert!(geteuid().is_root(), "these tests make real containers and must run as root");
-        let folder = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("a directory");
         let number = BOARDS.fetch_add(1, Ordering::Relaxed);
         let cgroup = format!("/bramble-test/agent-{}-{number}", std::process::id());
-        let layout = Layout::new(folder.path().join("run"), folder.path().join("data"), cgroup);
+        let layout = Layout::new(directory.path().join("run"), directory.path().join("data"), cgroup);
         let mut command = Command::new(STAND_IN);
         command.arg("keep").args([layout.run_dir(), layout.data_dir(), layout.cgroup()]);
         let supervisor = command.spawn().expect("a supervisor");
-        let images = store(folder.path().join("data/images"));
+        let images = store(directory.path().join("data/images"));
         let image = add_image(&images).await;
         let (door, incoming) = mpsc::channel(8);
         let blobs: Dial =
             Arc::new(|_| Box::pin(async { Err(std::io::ErrorKind::HostUnreachable.into()) }));
-        (Self { layout, images, image, door, blobs, supervisor, folder }, Door { incoming })
+        (Self { layout, images, image, door, blobs, supervisor, directory }, Door { incoming })
     }
 
     pub(crate) async fn connect(&self) -> Supervisor {
@@ -202,11 +202,11 @@ impl Board {
     /// The task mounts and bundles that remain on this node.
     pub(crate) fn leftovers(&self) -> Vec<String> {
         let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mounts");
-        let folder = self.folder.path().to_string_lossy().into_owned();
-        let mounts = mounts.lines().filter(|line| line.contains(&folder)).map(str::to_owned);
-        let entries = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten();
+        let directory = self.directory.path().to_string_lossy().into_owned();
+        let mounts = mounts.lines().filter(|line| line.contains(&directory)).map(str::to_owned);
+        let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
         let bundles = entries(self.layout.bundles());
-        let files = entries(self.folder.path().join("data/images/containers"));
+        let files = entries(self.directory.path().join("data/images/containers"));
         mounts.chain(bundles.chain(files).map(|entry| entry.path().display().to_string())).collect()
     }
 
@@ -240,7 +240,7 @@ impl Drop for Board {
         }
         let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mounts");
         for mount in mounts.lines().filter_map(|line| line.split(' ').nth(4)) {
-            if mount.starts_with(&*self.folder.path().to_string_lossy()) {
+            if mount.starts_with(&*self.directory.path().to_string_lossy()) {
                 let _ = nix::mount::umount2(mount, nix::mount::MntFlags::MNT_DETACH);
             }
         }
@@ -261,8 +261,8 @@ pub(crate) fn pid(supervisor: &Supervisor, number: u128) -> Option<u32> {
     })
 }
 
-pub(crate) fn store(folder: PathBuf) -> ImageStore {
-    ImageStore::open(ImageStoreOptions::new(folder)).expect("a store")
+pub(crate) fn store(directory: PathBuf) -> ImageStore {
+    ImageStore::open(ImageStoreOptions::new(directory)).expect("a store")
 }
 
 /// Adds [`IMAGE`] to a store.
@@ -270,10 +270,10 @@ pub(crate) async fn add_image(images: &ImageStore) -> Digest {
     let busybox = FileContent::Copy("/usr/bin/busybox".into());
     let mut builder = ImageBuilder::new()
         .file("bin/busybox", busybox, 0o755)
-        .folder("proc", 0o755)
-        .folder("dev", 0o755)
-        .folder("sys", 0o755)
-        .folder("etc", 0o755)
+        .directory("proc", 0o755)
+        .directory("dev", 0o755)
+        .directory("sys", 0o755)
+        .directory("etc", 0o755)
         .entrypoint(["/bin/sh"]);
     for applet in ["sh", "sleep", "echo", "kill"] {
         builder = builder.symlink(&format!("bin/{applet}"), "busybox");

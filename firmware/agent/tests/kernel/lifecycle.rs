@@ -259,14 +259,14 @@ async fn a_task_waits_for_an_unavailable_image_and_reports_why() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_image_is_fetched_from_a_peer() {
     let (mut board, mut door) = Board::start().await;
-    let folder = tempfile::tempdir().expect("a directory");
-    let holder = store(folder.path().join("images"));
+    let directory = tempfile::tempdir().expect("a directory");
+    let holder = store(directory.path().join("images"));
     let builder = ImageBuilder::new()
         .file("bin/busybox", FileContent::Copy("/usr/bin/busybox".into()), 0o755)
         .symlink("bin/sh", "busybox")
-        .folder("proc", 0o755)
-        .folder("dev", 0o755)
-        .folder("sys", 0o755)
+        .directory("proc", 0o755)
+        .directory("dev", 0o755)
+        .directory("sys", 0o755)
         .entrypoint(["/bin/busybox", "sleep", "1000"]);
     let other = load_image(&holder, &builder, "docker.io/library/other:1").await;
     board.blobs = Arc::new(move |peer| {

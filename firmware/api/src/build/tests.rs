@@ -54,7 +54,7 @@ async fn a_built_image_is_tagged_and_can_be_inspected() {
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_build_uses_a_base_image_from_another_node() {
-    let (world, _folders) = World::with_disks(3);
+    let (world, _directories) = World::with_disks(3);
     let file = context(&[("Dockerfile", "FROM scratch\nENV A=1\n")]);
     assert_eq!(world.board(1).send("POST", "/build?t=base", file).await.status, 200);
     let file = context(&[("Dockerfile", "FROM base\nLABEL b=c\n")]);

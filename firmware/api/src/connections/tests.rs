@@ -11,24 +11,24 @@ use crate::{fixture::World, server::Socket};
 
 /// A node's API on a Unix socket.
 struct Served {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     serving: AbortHandle,
 }
 
 impl Served {
     async fn start() -> Self {
-        let folder = tempfile::tempdir().expect("a directory");
-        let socket = Socket::bind(&folder.path().join("api.sock")).await.expect("a socket");
+        let directory = tempfile::tempdir().expect("a directory");
+        let socket = Socket::bind(&directory.path().join("api.sock")).await.expect("a socket");
         let serving = tokio::spawn(async move {
             socket.serve(World::new(1).router(1)).await;
         });
         let serving = serving.abort_handle();
-        Self { folder, serving }
+        Self { directory, serving }
     }
 
     async fn connect(&self) -> UnixStream {
         loop {
-            match UnixStream::connect(self.folder.path().join("api.sock")).await {
+            match UnixStream::connect(self.directory.path().join("api.sock")).await {
                 Ok(stream) => return stream,
                 // The listen backlog is full.
                 Err(_) => tokio::task::yield_now().await,
@@ -135,8 +135,8 @@ fn ipv6_clients_are_grouped_by_prefix() {
 
 #[tokio::test]
 async fn requests_after_leaving_reach_the_restarted_daemon() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let path = folder.path().join("api.sock");
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("api.sock");
     let socket = std::sync::Arc::new(Socket::bind(&path).await.expect("a socket"));
     let serving = std::sync::Arc::clone(&socket);
     let serving = tokio::spawn(async move { serving.serve(World::new(1).router(1)).await });

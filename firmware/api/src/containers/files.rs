@@ -87,8 +87,8 @@ pub(super) async fn export(
     State(control): State<Arc<Control>>,
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
-    let folder = Subject::find(&control, &id)?.rootfs(&control).await?;
-    Ok(streams::tar(written(move |output| Files::below(&folder)?.pack_all(output))))
+    let directory = Subject::find(&control, &id)?.rootfs(&control).await?;
+    Ok(streams::tar(written(move |output| Files::below(&directory)?.pack_all(output))))
 }
 
 /// `GET /containers/{id}/changes`
@@ -117,8 +117,8 @@ fn path(parameters: &Parameters) -> Result<String, ControlError> {
 }
 
 fn files(root: &ContainerRoot) -> Result<Files, FilesError> {
-    let folder = root.folder.try_clone();
-    folder.map(Files::new).map_err(|source| FilesError::Io { path: "/".to_owned(), source })
+    let directory = root.directory.try_clone();
+    directory.map(Files::new).map_err(|source| FilesError::Io { path: "/".to_owned(), source })
 }
 
 /// Encodes file metadata for Docker's client.

@@ -249,9 +249,9 @@ async fn start(
     peering.set_assigned_name(&hostname::assigned(&description.hostname, &daemon.data_dir));
     peering.set_serial(bramble_host::serial(&Sources::default()).unwrap_or_default());
     info!(node = %peering.node_id(), hostname = %description.hostname, "node starting");
-    let folder = daemon.data_dir.join("consensus");
-    import::commit_before_import(report, &folder, peering.node_id()).await?;
-    let manager = match Manager::start(folder, peering.clone()).await {
+    let directory = daemon.data_dir.join("consensus");
+    import::commit_before_import(report, &directory, peering.node_id()).await?;
+    let manager = match Manager::start(directory, peering.clone()).await {
         Ok(manager) => manager,
         Err(error) => {
             // Otherwise peering would hold its port until this process exits.

@@ -21,8 +21,8 @@ fn scene() -> TempDir {
     assert!(rustix::process::geteuid().is_root(), "owners need root: run these tests as root");
     let scene = tempfile::tempdir().expect("a directory");
     let at = |name: &str| scene.path().join(name);
-    for folder in ["context/folder/sub", "root/usr/lib", "root/folder/sub"] {
-        fs::create_dir_all(at(folder)).expect("a directory");
+    for directory in ["context/folder/sub", "root/usr/lib", "root/folder/sub"] {
+        fs::create_dir_all(at(directory)).expect("a directory");
     }
     for file in
         ["secret", "context/file", "context/folder/a.txt", "context/folder/sub/b", "root/old"]

@@ -134,8 +134,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_write_with_a_lost_response_is_applied_once() -> Result<()> {
-        let folder = tempfile::tempdir()?;
-        let socket = folder.path().join("socket");
+        let directory = tempfile::tempdir()?;
+        let socket = directory.path().join("socket");
         let lost = ("503 Unavailable\r\nBramble-Uncertain: true", "{\"message\":\"no leader\"}");
         let missing = ("404 Not Found", "{\"message\":\"not found\"}");
         for (is_made, last) in [(true, ("200 OK", "{\"ID\":\"s\"}")), (false, missing)] {

@@ -135,24 +135,24 @@ mod tests {
 
     /// A directory with an image, public keys `a` and `b`, and a signature by `a`.
     fn signed() -> tempfile::TempDir {
-        let folder = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("a directory");
         let image = vec![7; (PIECE * 2) + 5];
         for name in ["b", "a"] {
             let pair = KeyPair::generate_unencrypted_keypair().expect("keys");
             let public = pair.pk.to_box().expect("a key").into_string();
-            fs::write(folder.path().join(name), public).expect("it is written");
+            fs::write(directory.path().join(name), public).expect("it is written");
             let signature = minisign::sign(None, &pair.sk, Cursor::new(&image), None, None);
             let signature = signature.expect("a signature").into_string();
-            fs::write(folder.path().join("image.minisig"), signature).expect("it is written");
+            fs::write(directory.path().join("image.minisig"), signature).expect("it is written");
         }
-        fs::write(folder.path().join("image"), image).expect("it is written");
-        folder
+        fs::write(directory.path().join("image"), image).expect("it is written");
+        directory
     }
 
     #[test]
     fn the_key_that_signed_an_image_is_found() {
-        let folder = signed();
-        let path = |name: &str| folder.path().join(name);
+        let directory = signed();
+        let path = |name: &str| directory.path().join(name);
         let mut seen = 0;
         let key = verify(&path("image"), &[path("b"), path("a")], |count| seen += count);
         assert_eq!(key.expect("it is signed"), path("a"));
@@ -161,8 +161,8 @@ mod tests {
 
     #[test]
     fn untrusted_mismatched_and_missing_signatures_are_refused() {
-        let folder = signed();
-        let path = |name: &str| folder.path().join(name);
+        let directory = signed();
+        let path = |name: &str| directory.path().join(name);
         let refused = |keys: &[&str]| {
             let keys: Vec<_> = keys.iter().map(|name| path(name)).collect();
             verify(&path("image"), &keys, |_| {}).expect_err("it is refused")

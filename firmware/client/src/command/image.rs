@@ -235,27 +235,27 @@ async fn load(client: &Client, file: &Path, is_quiet: bool) -> Result<Vec<String
 
 /// Streams an OCI layout directory as an archive.
 #[cfg(target_os = "linux")]
-fn layout_archive(folder: &Path) -> Result<DuplexStream> {
-    if !folder.join("index.json").exists() {
-        bail!("{} is not an OCI layout: it has no index.json", folder.display());
+fn layout_archive(directory: &Path) -> Result<DuplexStream> {
+    if !directory.join("index.json").exists() {
+        bail!("{} is not an OCI layout: it has no index.json", directory.display());
     }
     let (reader, writer) = tokio::io::duplex(super::transfer::PIECE_BYTES);
-    let folder = folder.to_owned();
+    let directory = directory.to_owned();
     bramble_threads::spawn_blocking(move || {
         let writer = tokio_util::io::SyncIoBridge::new(writer);
-        if let Err(error) = bramble_images::archive_folder(&folder, writer) {
+        if let Err(error) = bramble_images::archive_directory(&directory, writer) {
             // The node only sees a truncated archive, so print the cause here.
-            eprintln!("bramble: cannot read {}: {error}", folder.display());
+            eprintln!("bramble: cannot read {}: {error}", directory.display());
         }
     });
     Ok(reader)
 }
 
 #[cfg(not(target_os = "linux"))]
-fn layout_archive(folder: &Path) -> Result<DuplexStream> {
+fn layout_archive(directory: &Path) -> Result<DuplexStream> {
     bail!(
         "{} is a directory, which can be loaded only on Linux: specify an archive",
-        folder.display()
+        directory.display()
     )
 }
 

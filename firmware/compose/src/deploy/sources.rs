@@ -57,11 +57,11 @@ pub fn load_stack(
     let model = load(request, &recorder)?;
     let paths: Vec<PathBuf> = recorder.read.borrow().keys().cloned().collect();
     let texts: Vec<String> = paths.iter().filter_map(|path| text(&recorder, path).ok()).collect();
-    let mut stack = stack(&model, &request.folder, &request.environment, &recorder)?;
+    let mut stack = stack(&model, &request.directory, &request.environment, &recorder)?;
     stack.warnings.splice(..0, model.warnings);
 
-    let name = |path: &PathBuf| relative(&request.folder, path);
-    let main = request.files.first().map(|file| request.folder.join(file)).unwrap_or_default();
+    let name = |path: &PathBuf| relative(&request.directory, path);
+    let main = request.files.first().map(|file| request.directory.join(file)).unwrap_or_default();
     let mut sources = StackSources {
         compose: text(&recorder, &main).unwrap_or_default(),
         environment: used_variables(&texts.join("\n"), &request.environment),
@@ -101,7 +101,7 @@ pub fn load_stack(
         sources.files.insert(name(&path), BASE64_STANDARD.encode(content));
     }
     stack.sources = sources;
-    stack.tree.directory = clean_local(&request.folder);
+    stack.tree.directory = clean_local(&request.directory);
     Ok(stack)
 }
 

@@ -94,8 +94,8 @@ impl Stack {
             return Ok(Some((path.to_owned(), content)));
         }
         // `${PWD}/site.conf` is beside the Compose file too, unless that is in the root directory.
-        let path = Path::new(source).strip_prefix(&self.folder).ok();
-        Ok(path.filter(|_| self.folder.parent().is_some()).and_then(|path| {
+        let path = Path::new(source).strip_prefix(&self.directory).ok();
+        Ok(path.filter(|_| self.directory.parent().is_some()).and_then(|path| {
             let content = files.read(Path::new(source)).ok()?;
             let is_config = (1..=CONFIG_BYTES).contains(&content.len());
             is_config.then(|| (path.to_string_lossy().into_owned(), content))

@@ -6,9 +6,9 @@ use super::*;
 use crate::{Request, load};
 
 /// Files in memory.
-struct Folder(BTreeMap<&'static str, &'static str>);
+struct Directory(BTreeMap<&'static str, &'static str>);
 
-impl Files for Folder {
+impl Files for Directory {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let text = self.0.get(path.to_str().unwrap_or_default());
         text.map(|text| text.as_bytes().to_vec()).ok_or_else(|| io::ErrorKind::NotFound.into())
@@ -16,10 +16,10 @@ impl Files for Folder {
 }
 
 fn deploy(files: &[(&'static str, &'static str)]) -> Result<Stack, ComposeError> {
-    let files = Folder(files.iter().copied().collect());
+    let files = Directory(files.iter().copied().collect());
     let request = Request {
         files: vec![PathBuf::from("compose.yml")],
-        folder: PathBuf::from("/lab"),
+        directory: PathBuf::from("/lab"),
         ..Request::default()
     };
     let model = load(&request, &files)?;
@@ -211,10 +211,10 @@ services:
     imagee: y
 networks: {back: }
 ";
-    let files = Folder([("/lab/compose.yml", text)].into());
+    let files = Directory([("/lab/compose.yml", text)].into());
     let request = Request {
         files: vec![PathBuf::from("compose.yml")],
-        folder: PathBuf::from("/lab"),
+        directory: PathBuf::from("/lab"),
         ..Request::default()
     };
     let model = load(&request, &files).expect("it is valid");
@@ -258,7 +258,7 @@ configs: {site.conf: {content: own}}
     ];
     let stack = deploy(&files).expect("it is valid");
     let access = |_: &Path| Some(Access { mode: 0o750, user: 7, group: 8 });
-    let stack = stack.with_files_beside(&Folder(files.into()), access).expect("readable files");
+    let stack = stack.with_files_beside(&Directory(files.into()), access).expect("readable files");
     let names: Vec<_> = stack.configs.iter().map(|it| it.name.as_str()).collect();
     assert_eq!(names, ["lab_site.conf", "lab_site.conf-2", "lab_run.sh"]);
     assert_eq!(stack.configs[1].data, "bGlzdGVuIDgw");

@@ -111,8 +111,8 @@ fn a_mutated_file_is_parsed_or_rejected() {
     };
     let (count, first) =
         (number("BRAMBLE_COMPOSE_DAMAGED", 1_000), number("BRAMBLE_COMPOSE_SEED", 1));
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/files");
-    let mut files: Vec<_> = fs::read_dir(folder)
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/files");
+    let mut files: Vec<_> = fs::read_dir(directory)
         .expect("the directory exists")
         .map(|entry| entry.expect("an entry").path())
         .filter(|path| path.extension().is_some_and(|it| it == "yaml"))

@@ -15,9 +15,9 @@ use std::{
 use bramble_compose::{Environment, Files, Request, load, stack::stack};
 
 /// Files in memory.
-struct Folder(BTreeMap<PathBuf, Vec<u8>>);
+struct Directory(BTreeMap<PathBuf, Vec<u8>>);
 
-impl Files for Folder {
+impl Files for Directory {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         self.0.get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
@@ -28,16 +28,16 @@ impl Files for Folder {
 fn deploy(text: &[u8], others: &[(&str, &[u8])]) -> Result<usize, String> {
     let all = others.iter().copied().chain([("compose.yaml", text)]);
     let all = all.map(|(name, text)| (PathBuf::from("/lab").join(name), text.to_vec()));
-    let files = Folder(all.collect());
+    let files = Directory(all.collect());
     let request = Request {
         files: vec!["compose.yaml".into()],
-        folder: "/lab".into(),
+        directory: "/lab".into(),
         environment: Environment::from([("A".to_owned(), "one".to_owned())]),
         profiles: vec!["*".to_owned()],
         ..Request::default()
     };
     let model = load(&request, &files).map_err(|error| error.to_string())?;
-    let stack = stack(&model, &request.folder, &request.environment, &files);
+    let stack = stack(&model, &request.directory, &request.environment, &files);
     stack.map(|stack| stack.services.len()).map_err(|error| error.to_string())
 }
 

@@ -40,7 +40,7 @@ fn ours(files: &[PathBuf]) -> Result<Value, String> {
     let names = files.iter().map(|file| PathBuf::from(file.file_name().expect("a name")));
     let request = Request {
         files: names.collect(),
-        folder: files[0].parent().expect("a directory").to_owned(),
+        directory: files[0].parent().expect("a directory").to_owned(),
         environment: Environment::new(),
         keeps_paths: true,
         ..Request::default()
@@ -94,9 +94,9 @@ const TOGETHER: usize = 8;
 
 /// Compares the services generated from `seeds`. They share a file because the oracle's startup
 /// time dominates. A rejected batch is bisected.
-fn judge(folder: &Path, seeds: &[u64], found: &mut Vec<String>) {
+fn judge(directory: &Path, seeds: &[u64], found: &mut Vec<String>) {
     let write = |name: String, seeds: &[u64]| {
-        let path = folder.join(name);
+        let path = directory.join(name);
         fs::write(&path, made_up::file(seeds)).expect("it is written");
         path
     };
@@ -110,8 +110,8 @@ fn judge(folder: &Path, seeds: &[u64], found: &mut Vec<String>) {
     match compare(&files) {
         None if seeds.len() > 1 => {
             let (one, other) = seeds.split_at(seeds.len() / 2);
-            judge(folder, one, found);
-            judge(folder, other, found);
+            judge(directory, one, found);
+            judge(directory, other, found);
         }
         None => {}
         Some(differences) if differences.is_empty() => {}
@@ -130,19 +130,19 @@ fn generated_files_match_docker_compose() {
         env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
     };
     let (count, first) = (number("BRAMBLE_COMPOSE_FILES", 40), number("BRAMBLE_COMPOSE_SEED", 0));
-    let folder = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("a directory");
     let seeds: Vec<u64> = (first..first + count).collect();
     let mut found = Vec::new();
     for seeds in seeds.chunks(TOGETHER) {
-        judge(folder.path(), seeds, &mut found);
+        judge(directory.path(), seeds, &mut found);
     }
     assert!(found.is_empty(), "{} of {count}:\n{}", found.len(), found.join("\n"));
 }
 
 /// The Compose files of [docker/awesome-compose](https://github.com/docker/awesome-compose).
 pub(crate) fn people_use() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/files");
-    let files = fs::read_dir(folder).expect("the directory exists");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/files");
+    let files = fs::read_dir(directory).expect("the directory exists");
     let files = files.map(|entry| entry.expect("an entry").path());
     files.filter(|path| path.extension().is_some_and(|extension| extension == "yaml")).collect()
 }

@@ -42,7 +42,7 @@ impl Files for Anything {
 fn ours(file: &Path) -> Result<Value, String> {
     let request = Request {
         files: vec![file.to_owned()],
-        folder: file.parent().expect("a directory").to_owned(),
+        directory: file.parent().expect("a directory").to_owned(),
         name: "shop".to_owned(),
         environment: Environment::from([("HOME".to_owned(), HOME.to_owned())]),
         ..Request::default()
@@ -57,7 +57,7 @@ fn ours(file: &Path) -> Result<Value, String> {
             service["image"] = "built".into();
         }
     }
-    let stack = stack(&model, &request.folder, &request.environment, &Anything);
+    let stack = stack(&model, &request.directory, &request.environment, &Anything);
     let stack = stack.map_err(words)?;
     Ok(json!({
         "networks": stack.networks, "services": stack.services, "configs": stack.configs,
@@ -66,9 +66,9 @@ fn ours(file: &Path) -> Result<Value, String> {
 }
 
 /// Checks that a file and Docker's normalized form of it yield the same objects.
-fn compare(file: &Path, folder: &Path) -> Option<Vec<String>> {
+fn compare(file: &Path, directory: &Path) -> Option<Vec<String>> {
     let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let written = folder.join(format!("docker-{name}"));
+    let written = directory.join(format!("docker-{name}"));
     fs::write(&written, theirs(file)?).expect("it is written");
     let mut found = Vec::new();
     match (ours(file), ours(&written)) {
@@ -81,15 +81,15 @@ fn compare(file: &Path, folder: &Path) -> Option<Vec<String>> {
 
 #[test]
 fn accepted_files_match_docker_stack() {
-    let folder = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("a directory");
     let count = env::var("BRAMBLE_COMPOSE_FILES").ok().and_then(|text| text.parse().ok());
     let mut files: Vec<PathBuf> = people_use();
     for seed in 0..count.unwrap_or(40) {
-        let path = folder.path().join(format!("seed-{seed}.yaml"));
+        let path = directory.path().join(format!("seed-{seed}.yaml"));
         fs::write(&path, made_up::file(&[seed])).expect("it is written");
         files.push(path);
     }
-    let judged: Vec<_> = files.iter().filter_map(|file| compare(file, folder.path())).collect();
+    let judged: Vec<_> = files.iter().filter_map(|file| compare(file, directory.path())).collect();
     assert!(judged.len() > 30, "only {} files were accepted", judged.len());
     let found = judged.concat();
     assert!(found.is_empty(), "{}", found.join("\n"));

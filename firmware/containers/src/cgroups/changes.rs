@@ -69,16 +69,16 @@ impl Hierarchies {
 
     /// Whether a control file satisfies `test` in any hierarchy.
     fn any_file(&self, cgroup: &Path, name: &str, test: fn(&str) -> bool) -> bool {
-        self.folders(cgroup)
+        self.directories(cgroup)
             .iter()
             .any(|it| fs::read_to_string(it.join(name)).is_ok_and(|text| test(&text)))
     }
 
     /// Writes the first of `files` that exists, since v1 and v2 use different names.
     fn write(&self, cgroup: &Path, files: &[(&str, &str)]) -> io::Result<()> {
-        let folders = self.mounts.iter().map(|mount| below(mount, cgroup));
+        let directories = self.mounts.iter().map(|mount| below(mount, cgroup));
         let candidates =
-            folders.flat_map(|folder| files.iter().map(move |it| (folder.join(it.0), it.1)));
+            directories.flat_map(|directory| files.iter().map(move |it| (directory.join(it.0), it.1)));
         for (path, value) in candidates {
             if path.exists() {
                 return fs::write(path, value);
@@ -96,12 +96,12 @@ mod tests {
     fn freezing_works_on_v1_and_v2() {
         for (file, frozen) in [("cgroup.freeze", "1"), ("freezer.state", "FROZEN")] {
             let mount = tempfile::tempdir().unwrap();
-            let folder = mount.path().join("one");
-            fs::create_dir(&folder).unwrap();
-            fs::write(folder.join(file), "").unwrap();
+            let directory = mount.path().join("one");
+            fs::create_dir(&directory).unwrap();
+            fs::write(directory.join(file), "").unwrap();
             let hierarchies = Hierarchies { mounts: vec![mount.path().into()] };
             hierarchies.freeze(Path::new("/one"), true).unwrap();
-            assert_eq!(fs::read_to_string(folder.join(file)).unwrap(), frozen);
+            assert_eq!(fs::read_to_string(directory.join(file)).unwrap(), frozen);
             assert!(hierarchies.is_frozen(Path::new("/one")));
             hierarchies.freeze(Path::new("/one"), false).unwrap();
             assert!(!hierarchies.is_frozen(Path::new("/one")));

@@ -23,30 +23,30 @@ impl JoinMethod {
     /// Opens a container's cgroup. `first` is a pidfd of its PID 1.
     pub(crate) fn open(cgroup: &Path, first: &OwnedFd) -> io::Result<Self> {
         if !is_unified() {
-            let folders = Hierarchies::find()?.folders(cgroup).into_iter();
+            let directories = Hierarchies::find()?.directories(cgroup).into_iter();
             let tasks: Vec<PathBuf> =
-                folders.map(|folder| folder.join("tasks")).filter(|tasks| tasks.exists()).collect();
+                directories.map(|directory| directory.join("tasks")).filter(|tasks| tasks.exists()).collect();
             return match tasks.is_empty() {
                 true => Err(io::ErrorKind::NotFound.into()),
                 false => Ok(Self::Each(tasks)),
             };
         }
-        let folder = below(Path::new(ROOT), cgroup);
+        let directory = below(Path::new(ROOT), cgroup);
         // A cgroup with controllers enabled for its children cannot hold processes. Init systems
         // and nested container runtimes enable them.
         let is_divided =
-            !fs::read_to_string(folder.join("cgroup.subtree_control"))?.trim().is_empty();
-        let folder = match is_divided {
+            !fs::read_to_string(directory.join("cgroup.subtree_control"))?.trim().is_empty();
+        let directory = match is_divided {
             true => below(Path::new(ROOT), &cgroup_of(first, cgroup)?),
-            false => folder,
+            false => directory,
         };
-        Ok(Self::Unified(File::open(folder)?))
+        Ok(Self::Unified(File::open(directory)?))
     }
 
     /// The cgroup directory to clone into.
-    pub(crate) fn folder(&self) -> Option<&File> {
+    pub(crate) fn directory(&self) -> Option<&File> {
         match self {
-            Self::Unified(folder) => Some(folder),
+            Self::Unified(directory) => Some(directory),
             Self::Each(_) => None,
         }
     }

@@ -255,16 +255,16 @@ impl VisitedVolume {
     ///
     /// # Errors
     /// On an I/O error, or if the path is not a directory.
-    pub fn folder(&self, path: &Path) -> io::Result<OwnedFd> {
-        in_root::make_folders(&self.path(), path)?;
-        self.open_folder(path)
+    pub fn directory(&self, path: &Path) -> io::Result<OwnedFd> {
+        in_root::make_directories(&self.path(), path)?;
+        self.open_directory(path)
     }
 
     /// Opens an existing directory in the volume. Blocks.
     ///
     /// # Errors
     /// If there is none.
-    pub fn open_folder(&self, path: &Path) -> io::Result<OwnedFd> {
+    pub fn open_directory(&self, path: &Path) -> io::Result<OwnedFd> {
         in_root::open_at(&self.path(), path, OFlags::RDONLY | OFlags::DIRECTORY)
     }
 }

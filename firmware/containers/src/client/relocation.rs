@@ -144,8 +144,8 @@ mod tests {
         assert!(!layout.volumes().join("db").exists());
 
         let arriving = supervisor.begin_migration("db").await.unwrap().unwrap();
-        let (home, folder) = arriving.place();
-        fs::write(home.join(folder).join("row"), "one").unwrap();
+        let (home, directory) = arriving.place();
+        fs::write(home.join(directory).join("row"), "one").unwrap();
         arriving.finish(Labels::new(), Labels::new(), Timestamp::default()).unwrap();
         let held = supervisor.hold_volume("db").await.unwrap();
         assert_eq!(fs::read_to_string(held.path().join("row")).unwrap(), "one");

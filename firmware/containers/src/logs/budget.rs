@@ -34,7 +34,7 @@ struct Spare {
     /// The size of this segment and all newer ones of its log.
     from_here: u64,
     bytes: u64,
-    folder: PathBuf,
+    directory: PathBuf,
     number: u64,
 }
 
@@ -66,9 +66,9 @@ impl Budget {
                 // Followers must still find an end marker.
                 let mut end = Vec::new();
                 record::append_end(&mut end, 0);
-                drop(fs::write(segment(&spare.folder, spare.number + 1), end));
+                drop(fs::write(segment(&spare.directory, spare.number + 1), end));
             }
-            drop(fs::remove_file(segment(&spare.folder, spare.number)));
+            drop(fs::remove_file(segment(&spare.directory, spare.number)));
             used -= spare.bytes;
         }
     }
@@ -78,14 +78,14 @@ impl Budget {
 fn measure(layout: &Layout, open: &[&Path]) -> (u64, Vec<Spare>) {
     let (mut used, mut spares) = (0, Vec::new());
     let owners = [layout.bundles(), layout.lasting_logs()].into_iter().flat_map(fs::read_dir);
-    for folder in owners.flatten().flatten().map(|owner| owner.path().join("log")) {
-        let (has_ended, mut from_here) = (!open.contains(&folder.as_path()), 0);
-        for (age, number) in numbers(&folder).unwrap_or_default().into_iter().rev().enumerate() {
+    for directory in owners.flatten().flatten().map(|owner| owner.path().join("log")) {
+        let (has_ended, mut from_here) = (!open.contains(&directory.as_path()), 0);
+        for (age, number) in numbers(&directory).unwrap_or_default().into_iter().rev().enumerate() {
             // An empty segment also uses memory.
-            let bytes = fs::metadata(segment(&folder, number)).map_or(0, |it| it.len()).max(1);
+            let bytes = fs::metadata(segment(&directory, number)).map_or(0, |it| it.len()).max(1);
             from_here += bytes;
             if from_here > LAST_WORDS && (has_ended || age > 0) {
-                spares.push(Spare { has_ended, from_here, bytes, folder: folder.clone(), number });
+                spares.push(Spare { has_ended, from_here, bytes, directory: directory.clone(), number });
             }
         }
         used += from_here;
@@ -102,8 +102,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_flood_evicts_exited_logs_then_its_own_but_spares_quiet_ones() {
-        let folder = tempfile::tempdir().unwrap();
-        let layout = Layout::new(folder.path(), folder.path(), "/");
+        let directory = tempfile::tempdir().unwrap();
+        let layout = Layout::new(directory.path(), directory.path(), "/");
         let names = ["ended", "crashed", "quiet", "flood"];
         let mut rings = names.map(|name| Ring::new(layout.lasting_log(name), 50_000, 1_000));
         let mut budget = Budget { bytes: 1_000_000, added: 0 };
@@ -112,7 +112,7 @@ mod tests {
                 rings[whose].add(line, LogStream::Output, &[b'x'; 1_000], false);
                 rings[whose].flush();
                 let added = rings[whose].take_added();
-                budget.spend(added, &layout, rings.iter().filter_map(Ring::open_folder));
+                budget.spend(added, &layout, rings.iter().filter_map(Ring::open_directory));
                 assert!(measure(&layout, &[]).0 <= budget.bytes);
             }
             if whose < 2 {

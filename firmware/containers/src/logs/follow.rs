@@ -12,12 +12,12 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    pub(super) fn new(folder: &Path) -> io::Result<Self> {
+    pub(super) fn new(directory: &Path) -> io::Result<Self> {
         let descriptor = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?;
         let what = WatchFlags::CREATE | WatchFlags::MODIFY | WatchFlags::DELETE;
         inotify::add_watch(
             &descriptor,
-            folder,
+            directory,
             what | WatchFlags::DELETE_SELF | WatchFlags::ONLYDIR,
         )?;
         // SAFETY: the descriptor is owned, and so stays open as long as it is registered.

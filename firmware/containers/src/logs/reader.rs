@@ -24,7 +24,7 @@ const CHUNK: usize = 64 * 1024;
 /// Reads a log, entry by entry.
 #[derive(Debug)]
 pub struct LogReader {
-    folder: PathBuf,
+    directory: PathBuf,
     /// Segments on the data disk, which are read where the ring lacks them.
     saved: Option<PathBuf>,
     query: LogQuery,
@@ -42,28 +42,28 @@ pub struct LogReader {
 /// Watches the log's directory, or the bundle until that directory exists.
 #[derive(Debug)]
 enum Watched {
-    Folder(Watch),
+    Directory(Watch),
     Bundle(Watch),
 }
 
 impl LogReader {
     /// Opens a log directory. It need not exist yet, but its bundle must.
-    pub fn open(folder: &Path, query: LogQuery) -> Result<Self, LogError> {
-        Self::new(folder, None, query)
+    pub fn open(directory: &Path, query: LogQuery) -> Result<Self, LogError> {
+        Self::new(directory, None, query)
     }
 
     /// Like [`Self::open`], but includes the saved part of the log, which needs no bundle.
-    pub fn with_saved(layout: &Layout, folder: &Path, query: LogQuery) -> Result<Self, LogError> {
-        Self::new(folder, Some(layout.saved_log(folder)), query)
+    pub fn with_saved(layout: &Layout, directory: &Path, query: LogQuery) -> Result<Self, LogError> {
+        Self::new(directory, Some(layout.saved_log(directory)), query)
     }
 
-    fn new(folder: &Path, saved: Option<PathBuf>, query: LogQuery) -> Result<Self, LogError> {
-        if !folder.parent().is_some_and(Path::is_dir) && !saved.as_deref().is_some_and(Path::is_dir)
+    fn new(directory: &Path, saved: Option<PathBuf>, query: LogQuery) -> Result<Self, LogError> {
+        if !directory.parent().is_some_and(Path::is_dir) && !saved.as_deref().is_some_and(Path::is_dir)
         {
-            return Err(LogError::NotFound { path: folder.to_owned() });
+            return Err(LogError::NotFound { path: directory.to_owned() });
         }
         let mut reader = Self {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             saved,
             query,
             file: None,
@@ -159,7 +159,7 @@ impl LogReader {
 
     /// The segment numbers, ascending. A reader that has reached the ring leaves the disk alone.
     fn segments(&self) -> io::Result<Vec<u64>> {
-        let mut all = if_exists(numbers(&self.folder))?.unwrap_or_default();
+        let mut all = if_exists(numbers(&self.directory))?.unwrap_or_default();
         let first = all.first().copied().unwrap_or(u64::MAX);
         if let Some(saved) = self.saved.as_ref().filter(|_| self.number + 1 < first) {
             let older = if_exists(numbers(saved))?.unwrap_or_default();
@@ -169,7 +169,7 @@ impl LogReader {
     }
 
     fn open_segment(&self, number: u64) -> io::Result<File> {
-        match (File::open(segment(&self.folder, number)), &self.saved) {
+        match (File::open(segment(&self.directory, number)), &self.saved) {
             (Err(error), Some(saved)) if error.kind() == io::ErrorKind::NotFound => {
                 File::open(segment(saved, number))
             }
@@ -241,23 +241,23 @@ impl LogReader {
 
     /// Waits until there may be new entries.
     async fn wait(&mut self) -> Result<(), LogError> {
-        let has_folder = self.folder.is_dir();
+        let has_directory = self.directory.is_dir();
         let fail = |path: PathBuf| move |source| LogError::Read { path, source };
         match &self.watch {
             // The log was removed with its container. Also check for an unlinked last segment:
             // while it is open here, inotify does not report the directory's deletion.
-            Some(Watched::Folder(_)) if !has_folder || self.is_removed() => self.has_ended = true,
-            Some(Watched::Folder(watch)) => {
-                watch.changed().await.map_err(fail(self.folder.clone()))?;
+            Some(Watched::Directory(_)) if !has_directory || self.is_removed() => self.has_ended = true,
+            Some(Watched::Directory(watch)) => {
+                watch.changed().await.map_err(fail(self.directory.clone()))?;
             }
-            Some(Watched::Bundle(watch)) if !has_folder => {
+            Some(Watched::Bundle(watch)) if !has_directory => {
                 watch.changed().await.map_err(fail(self.bundle().to_owned()))?;
             }
             // Return after adding a watch, so that the caller reads anything written before it.
             Some(Watched::Bundle(_)) | None => {
-                let path = if has_folder { &self.folder } else { self.bundle() };
+                let path = if has_directory { &self.directory } else { self.bundle() };
                 match Watch::new(path) {
-                    Ok(watch) if has_folder => self.watch = Some(Watched::Folder(watch)),
+                    Ok(watch) if has_directory => self.watch = Some(Watched::Directory(watch)),
                     Ok(watch) => self.watch = Some(Watched::Bundle(watch)),
                     Err(error) if error.kind() == io::ErrorKind::NotFound => self.has_ended = true,
                     Err(error) => return Err(fail(path.to_owned())(error)),
@@ -271,15 +271,15 @@ impl LogReader {
         let metadata = self.file.as_ref().and_then(|file| file.metadata().ok());
         let is_unlinked = metadata.is_some_and(|metadata| metadata.nlink() == 0);
         let is_newer = |number: &u64| *number > self.number;
-        is_unlinked && !numbers(&self.folder).is_ok_and(|numbers| numbers.iter().any(is_newer))
+        is_unlinked && !numbers(&self.directory).is_ok_and(|numbers| numbers.iter().any(is_newer))
     }
 
     fn bundle(&self) -> &Path {
-        self.folder.parent().unwrap_or(&self.folder)
+        self.directory.parent().unwrap_or(&self.directory)
     }
 
     fn fail(&self, source: io::Error) -> LogError {
-        LogError::Read { path: self.folder.clone(), source }
+        LogError::Read { path: self.directory.clone(), source }
     }
 }
 

@@ -11,7 +11,7 @@ use super::{LogStream, record};
 /// A log writer. It never fails or waits for a reader, and drops the oldest lines when full.
 #[derive(Debug)]
 pub(crate) struct Ring {
-    folder: PathBuf,
+    directory: PathBuf,
     segment_bytes: u64,
     segments: u64,
     number: u64,
@@ -25,11 +25,11 @@ pub(crate) struct Ring {
 }
 
 impl Ring {
-    /// A log in `folder`, which is created with the first line. Zero `segments` disables logging.
-    pub(crate) fn new(folder: PathBuf, segment_bytes: u64, segments: u32) -> Self {
+    /// A log in `directory`, which is created with the first line. Zero `segments` disables logging.
+    pub(crate) fn new(directory: PathBuf, segment_bytes: u64, segments: u32) -> Self {
         let segments = u64::from(segments);
         Self {
-            folder,
+            directory,
             segment_bytes,
             segments,
             number: 0,
@@ -42,12 +42,12 @@ impl Ring {
 
     /// Continues the log of the container's previous run, if there is one.
     pub(crate) fn go_on(&mut self) {
-        let last = numbers(&self.folder).ok().and_then(|numbers| numbers.last().copied());
+        let last = numbers(&self.directory).ok().and_then(|numbers| numbers.last().copied());
         let Some(last) = last.filter(|_| self.segments > 0) else { return };
         self.number = last;
         // Open a segment now, so that readers do not stop at the previous end marker.
         if let Err(error) = self.open_next() {
-            tracing::warn!(folder = %self.folder.display(), %error, "failed to reopen a container log");
+            tracing::warn!(folder = %self.directory.display(), %error, "failed to reopen a container log");
         }
     }
 
@@ -69,7 +69,7 @@ impl Ring {
             self.file = None;
             self.remove_segments_before(self.number + 1);
             if let Err(error) = self.write(&buffer) {
-                tracing::warn!(folder = %self.folder.display(), %error, "container log lines were dropped");
+                tracing::warn!(folder = %self.directory.display(), %error, "container log lines were dropped");
                 self.file = None;
             }
         }
@@ -88,8 +88,8 @@ impl Ring {
     }
 
     /// The log's directory, while it is being written.
-    pub(crate) fn open_folder(&self) -> Option<&Path> {
-        self.file.as_ref().map(|_| self.folder.as_path())
+    pub(crate) fn open_directory(&self) -> Option<&Path> {
+        self.file.as_ref().map(|_| self.directory.as_path())
     }
 
     fn write(&mut self, buffer: &[u8]) -> io::Result<()> {
@@ -105,10 +105,10 @@ impl Ring {
 
     fn open_next(&mut self) -> io::Result<()> {
         if self.number == 0 {
-            fs::create_dir_all(&self.folder)?;
+            fs::create_dir_all(&self.directory)?;
         }
         self.number += 1;
-        self.file = Some(File::create_new(segment(&self.folder, self.number))?);
+        self.file = Some(File::create_new(segment(&self.directory, self.number))?);
         self.written = 0;
         self.remove_segments_before((self.number + 1).saturating_sub(self.segments));
         Ok(())
@@ -116,20 +116,20 @@ impl Ring {
 
     fn remove_segments_before(&self, number: u64) {
         for old in (number.saturating_sub(self.segments + 1)..number).rev() {
-            drop(fs::remove_file(segment(&self.folder, old)));
+            drop(fs::remove_file(segment(&self.directory, old)));
         }
     }
 }
 
 /// The path of a segment, zero-padded so that names sort numerically.
-pub(super) fn segment(folder: &Path, number: u64) -> PathBuf {
-    folder.join(format!("{number:010}"))
+pub(super) fn segment(directory: &Path, number: u64) -> PathBuf {
+    directory.join(format!("{number:010}"))
 }
 
 /// The numbers of the existing segments, ascending.
-pub(super) fn numbers(folder: &Path) -> io::Result<Vec<u64>> {
+pub(super) fn numbers(directory: &Path) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         if let Some(number) = entry?.file_name().to_str().and_then(|name| name.parse().ok()) {
             numbers.push(number);
         }

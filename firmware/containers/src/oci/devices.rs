@@ -89,7 +89,7 @@ pub(super) fn attach(cgroup: &Path, rules: &[LinuxDeviceCgroup]) -> io::Result<(
     attach_at(&Path::new("/sys/fs/cgroup").join(relative), &rules)
 }
 
-fn attach_at(folder: &Path, rules: &[Rule]) -> io::Result<()> {
+fn attach_at(directory: &Path, rules: &[Rule]) -> io::Result<()> {
     const TYPE: u32 = 6; // BPF_CGROUP_DEVICE
     #[repr(C)]
     struct Attach {
@@ -98,11 +98,11 @@ fn attach_at(folder: &Path, rules: &[Rule]) -> io::Result<()> {
         kind: u32,
         flags: u32,
     }
-    let folder = File::open(folder)?;
+    let directory = File::open(directory)?;
     let program = load(&program(rules))?;
     let number = |file: i32| u32::try_from(file).map_err(io::Error::other);
     let attach = Attach {
-        target: number(folder.as_raw_fd())?,
+        target: number(directory.as_raw_fd())?,
         program: number(program.as_raw_fd())?,
         kind: TYPE,
         flags: 0,

@@ -136,9 +136,9 @@ fn entering(error: Errno) -> String {
 }
 
 /// Docker's message for an invalid working directory.
-fn misplaced(folder: &Path, error: Errno) -> String {
+fn misplaced(directory: &Path, error: Errno) -> String {
     let reason = error.desc().to_lowercase();
-    format!("chdir to cwd (\"{}\") set in config.json failed: {reason}", folder.display())
+    format!("chdir to cwd (\"{}\") set in config.json failed: {reason}", directory.display())
 }
 
 /// Clones this process as its sibling. Returns `None` in the clone.
@@ -148,7 +148,7 @@ fn clone(join_method: &JoinMethod) -> nix::Result<Option<Pid>> {
     // SAFETY: all zeros is a valid value of this plain C struct, and sets no options.
     let mut arguments: libc::clone_args = unsafe { std::mem::zeroed() };
     arguments.flags = libc::CLONE_PARENT.unsigned_abs().into();
-    if let Some(cgroup) = join_method.folder() {
+    if let Some(cgroup) = join_method.directory() {
         arguments.flags |= INTO_CGROUP;
         arguments.cgroup = u64::from(cgroup.as_raw_fd().unsigned_abs());
     }

@@ -140,9 +140,9 @@ fn find(process: &Process) -> Option<PathBuf> {
     }
     let environment = process.env().as_deref().unwrap_or_default();
     let path = environment.iter().find_map(|entry| entry.strip_prefix("PATH="))?;
-    let folders = path.split(':').map(|folder| if folder.is_empty() { "." } else { folder });
-    let found: Vec<PathBuf> = folders
-        .map(|folder| Path::new(folder).join(program))
+    let directories = path.split(':').map(|directory| if directory.is_empty() { "." } else { directory });
+    let found: Vec<PathBuf> = directories
+        .map(|directory| Path::new(directory).join(program))
         .filter(|candidate| candidate.is_file())
         .collect();
     let is_executable = |candidate: &&PathBuf| access(*candidate, AccessFlags::X_OK).is_ok();

@@ -30,7 +30,7 @@ pub(super) fn write(privileges: &Privileges) -> Result<Devices, SpecError> {
     default.set_allow(everything).set_access(Some("rwm".to_owned()));
     let mut devices = Devices { nodes: Vec::new(), rules: vec![default] };
     if everything {
-        devices.add_folder(Path::new("/dev"), Path::new("/dev"), "rwm", DEPTH);
+        devices.add_directory(Path::new("/dev"), Path::new("/dev"), "rwm", DEPTH);
     }
     for (index, device) in privileges.devices.iter().enumerate() {
         devices.add(&format!("devices[{index}]"), device)?;
@@ -73,7 +73,7 @@ impl Devices {
         // Resolve links such as `/dev/serial/by-id/…` to the current device.
         let path = fs::canonicalize(source).map_err(missing)?;
         if path.is_dir() {
-            self.add_folder(&path, target, access, DEPTH);
+            self.add_directory(&path, target, access, DEPTH);
             return Ok(());
         }
         match node(&path, target, access).map_err(missing)? {
@@ -88,8 +88,8 @@ impl Devices {
     }
 
     /// Adds all devices in a directory, skipping any that disappear meanwhile.
-    fn add_folder(&mut self, folder: &Path, target: &Path, access: &str, depth: usize) {
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+    fn add_directory(&mut self, directory: &Path, target: &Path, access: &str, depth: usize) {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             let (path, name) = (entry.path(), entry.file_name());
             let is_own = target == Path::new("/dev") && OWN.iter().any(|own| name == *own);
             if is_own || self.nodes.len() >= DEVICES {
@@ -98,7 +98,7 @@ impl Devices {
             let inside: PathBuf = target.join(&name);
             match entry.file_type() {
                 Ok(kind) if kind.is_dir() && depth > 0 => {
-                    self.add_folder(&path, &inside, access, depth - 1);
+                    self.add_directory(&path, &inside, access, depth - 1);
                 }
                 Ok(_) => {
                     if let Ok(Some((node, rule))) = node(&path, &inside, access) {

@@ -27,12 +27,12 @@ pub(super) struct Mounts {
     pub(super) entries: Vec<OciMount>,
     pub(super) volumes: Vec<NewVolume>,
     /// Host directories to create.
-    pub(super) folders: Vec<PathBuf>,
+    pub(super) directories: Vec<PathBuf>,
 }
 
 pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mounts, SpecError> {
     let entries = defaults(&request.spec, request.privileges.is_privileged);
-    let mut mounts = Mounts { entries, volumes: Vec::new(), folders: Vec::new() };
+    let mut mounts = Mounts { entries, volumes: Vec::new(), directories: Vec::new() };
     if request.privileges.is_privileged {
         mounts.open_system();
     }
@@ -90,7 +90,7 @@ impl Mounts {
             BoardPath::There(path) => Ok(path),
             BoardPath::Unavailable(outage) => Err(SpecError::new(field, outage)),
             BoardPath::ToMake(path) | BoardPath::Remote(path) => {
-                self.folders.push(path.clone());
+                self.directories.push(path.clone());
                 Ok(path)
             }
             // Docker's message.
@@ -144,7 +144,7 @@ impl Mounts {
                 for rest in disk_paths::below(layout, &directory) {
                     let path = format!("{directory}/{}", rest.display());
                     let disk = self.board_path(layout, &format!("{field}.source"), &path)?;
-                    self.folders.push(source.join(&rest));
+                    self.directories.push(source.join(&rest));
                     self.entries.push(entry(target.join(rest), "bind", &disk, &options));
                 }
             }

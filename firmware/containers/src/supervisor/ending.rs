@@ -75,8 +75,8 @@ impl State {
         LogStore::new(layout).save_at_shutdown();
         drop(previous::clean(layout, &self.hierarchies));
         self.hierarchies.remove(layout.cgroup());
-        for folder in [layout.bundles(), layout.oci_states()] {
-            drop(fs::remove_dir_all(folder));
+        for directory in [layout.bundles(), layout.oci_states()] {
+            drop(fs::remove_dir_all(directory));
         }
         drop(fs::remove_file(layout.socket()));
         Some(ending.end)

@@ -86,8 +86,8 @@ mod tests {
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
     fn the_executable_runs_and_cannot_be_written() {
         assert!(nix::unistd::geteuid().is_root(), "this test makes a mount and must run as root");
-        let folder = tempfile::tempdir().unwrap();
-        let program = folder.path().join("true");
+        let directory = tempfile::tempdir().unwrap();
+        let program = directory.path().join("true");
         std::fs::copy("/bin/true", &program).unwrap();
         std::fs::File::options().write(true).open(&program).unwrap();
         let executable = Executable::new(&[program.into_os_string(), "first".into()]);

@@ -86,7 +86,7 @@ impl State {
                     let bytes = buffer.get(..length).unwrap_or_default();
                     output.lines.take(bytes, nanoseconds(), &mut container.ring);
                     let added = container.ring.take_added();
-                    let open = self.containers.values().filter_map(|it| it.ring.open_folder());
+                    let open = self.containers.values().filter_map(|it| it.ring.open_directory());
                     self.log_budget.spend(added, &self.options.layout, open);
                 }
                 self.pass_on(id, stream, buffer.get(..length).unwrap_or_default());

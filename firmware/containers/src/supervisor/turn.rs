@@ -89,10 +89,10 @@ impl State {
     /// Locks and cleans the run directory, and starts the daemon.
     pub(super) fn begin(options: SupervisorOptions) -> Result<Self, SupervisorError> {
         let layout = &options.layout;
-        for folder in [layout.run_dir().to_owned(), layout.bundles(), layout.oci_states()] {
+        for directory in [layout.run_dir().to_owned(), layout.bundles(), layout.oci_states()] {
             let mut builder = fs::DirBuilder::new();
             builder.recursive(true).mode(0o700);
-            builder.create(&folder).map_err(|source| SupervisorError::File { path: folder, source })?;
+            builder.create(&directory).map_err(|source| SupervisorError::File { path: directory, source })?;
         }
         let lock = take_lock(&layout.lock())?;
         let system = |what| move |source: io::Error| SupervisorError::System { what, source };

@@ -53,18 +53,18 @@ async fn an_attachment_forwards_every_byte_both_ways() {
 async fn a_log_can_span_several_runs() {
     let board = Board::start();
     let supervisor = board.connect().await;
-    let folder = supervisor.layout().lasting_log("one");
-    std::fs::create_dir_all(folder.parent().unwrap()).unwrap();
+    let directory = supervisor.layout().lasting_log("one");
+    std::fs::create_dir_all(directory.parent().unwrap()).unwrap();
     for number in [1, 2] {
         let mut request = board.shell(number, &format!("echo run {number}"));
-        request.log = Some(folder.clone());
+        request.log = Some(directory.clone());
         let id = request.id;
         run(&supervisor, request).await;
         supervisor.remove(id).await.unwrap();
     }
     // A follower must not stop at the end marker of the first run.
     let query = LogQuery { follow: true, ..LogQuery::default() };
-    let mut log = LogReader::open(&folder, query).unwrap();
+    let mut log = LogReader::open(&directory, query).unwrap();
     let mut lines = Vec::new();
     while let Some(entry) = log.next().await.unwrap() {
         lines.push(String::from_utf8(entry.line).unwrap());

@@ -34,7 +34,7 @@ static BOARDS: AtomicU32 = AtomicU32::new(0);
 pub(crate) struct Board {
     pub(crate) layout: Layout,
     pub(crate) supervisor: Child,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Board {
@@ -60,8 +60,8 @@ impl Board {
     }
 
     fn start_daemon_of(program: Command, containers: u128, lines: u128) -> Self {
-        Self::start_wrapped(program, |layout, folder| {
-            let (socket, rootfs) = (layout.socket(), folder.join("rootfs"));
+        Self::start_wrapped(program, |layout, directory| {
+            let (socket, rootfs) = (layout.socket(), directory.join("rootfs"));
             let numbers = [containers.to_string().into(), lines.to_string().into()];
             let paths = ["daemon".into(), socket.into_os_string(), rootfs.into_os_string()];
             paths.into_iter().chain(numbers).collect()
@@ -78,8 +78,8 @@ impl Board {
             &format!("{before} exec \"$0\" \"$@\""),
         ]);
         wrapper.arg(STAND_IN);
-        Self::start_wrapped(wrapper, |layout, folder| {
-            let (socket, rootfs) = (layout.socket(), folder.join("rootfs"));
+        Self::start_wrapped(wrapper, |layout, directory| {
+            let (socket, rootfs) = (layout.socket(), directory.join("rootfs"));
             vec!["once".into(), socket.into_os_string(), rootfs.into_os_string(), line.into()]
         })
     }
@@ -93,13 +93,13 @@ impl Board {
         daemon: impl FnOnce(&Layout, &Path) -> Vec<OsString>,
     ) -> Self {
         assert!(geteuid().is_root(), "these tests make real containers and must run as root");
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let number = BOARDS.fetch_add(1, Ordering::Relaxed);
         let cgroup = format!("/bramble-test/{}-{number}", std::process::id());
-        let layout = Layout::new(folder.path().join("run"), folder.path().join("data"), cgroup);
-        make_rootfs(&folder.path().join("rootfs"));
-        let supervisor = Self::spawn(program, &layout, &daemon(&layout, folder.path()));
-        Self { layout, supervisor, folder }
+        let layout = Layout::new(directory.path().join("run"), directory.path().join("data"), cgroup);
+        make_rootfs(&directory.path().join("rootfs"));
+        let supervisor = Self::spawn(program, &layout, &daemon(&layout, directory.path()));
+        Self { layout, supervisor, directory }
     }
 
     fn spawn(mut command: Command, layout: &Layout, daemon: &[OsString]) -> Child {
@@ -130,7 +130,7 @@ impl Board {
     }
 
     pub(crate) fn rootfs(&self) -> PathBuf {
-        self.folder.path().join("rootfs")
+        self.directory.path().join("rootfs")
     }
 
     /// A container that runs a shell command.
@@ -168,16 +168,16 @@ impl Board {
             }
         }
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
-        let folder = self.folder.path().to_str().unwrap();
-        found.extend(mounts.lines().filter(|line| line.contains(folder)).map(str::to_owned));
+        let directory = self.directory.path().to_str().unwrap();
+        found.extend(mounts.lines().filter(|line| line.contains(directory)).map(str::to_owned));
         for child in children_of(self.supervisor.id()) {
             let name = fs::read_to_string(format!("/proc/{child}/cmdline")).unwrap_or_default();
             if !name.contains("idle") {
                 found.push(format!("process {child} {name}"));
             }
         }
-        for folder in [self.layout.bundles(), self.layout.run_dir().join("oci")] {
-            let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+        for directory in [self.layout.bundles(), self.layout.run_dir().join("oci")] {
+            let entries = fs::read_dir(directory).into_iter().flatten().flatten();
             found.extend(entries.map(|entry| entry.path().display().to_string()));
         }
         found
@@ -224,8 +224,8 @@ pub(crate) fn children_of(parent: u32) -> Vec<u32> {
 }
 
 fn make_rootfs(rootfs: &Path) {
-    for folder in ["bin", "etc", "proc", "sys", "dev", "tmp", "root", "data", "run"] {
-        fs::create_dir_all(rootfs.join(folder)).unwrap();
+    for directory in ["bin", "etc", "proc", "sys", "dev", "tmp", "root", "data", "run"] {
+        fs::create_dir_all(rootfs.join(directory)).unwrap();
     }
     fs::copy("/usr/bin/busybox", rootfs.join("bin/busybox"))
         .expect("these tests need the package busybox-static");

@@ -82,8 +82,8 @@ async fn a_log_flood_does_not_block_and_keeps_the_newest_lines() {
     supervisor.create(request).await.unwrap();
     supervisor.start(id).await.unwrap();
     assert_eq!(ended(&supervisor, id).await.code, 0);
-    let folder = board.layout.log(id);
-    let bytes: u64 = std::fs::read_dir(folder)
+    let directory = board.layout.log(id);
+    let bytes: u64 = std::fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().metadata().unwrap().len())
         .sum();

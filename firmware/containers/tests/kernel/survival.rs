@@ -205,11 +205,11 @@ async fn an_administrators_mount_below_the_data_directory_is_kept() {
 }
 
 /// Mounts a root file system as the image store does.
-fn mount_rootfs(folder: &Path) {
+fn mount_rootfs(directory: &Path) {
     let [lower, upper, work, rootfs] =
-        ["lower", "upper", "work", "rootfs"].map(|name| folder.join(name));
-    for folder in [&lower, &upper, &work, &rootfs] {
-        fs::create_dir_all(folder).unwrap();
+        ["lower", "upper", "work", "rootfs"].map(|name| directory.join(name));
+    for directory in [&lower, &upper, &work, &rootfs] {
+        fs::create_dir_all(directory).unwrap();
     }
     let [lower, upper, work] = [lower, upper, work].map(|path| path.display().to_string());
     let options = format!("lowerdir={lower},upperdir={upper},workdir={work}");

@@ -91,7 +91,7 @@ impl Directory {
         let request = Request {
             files: names,
             env_files: sources.env_files.into_iter().map(PathBuf::from).collect(),
-            folder: self.root.clone(),
+            directory: self.root.clone(),
             name: name.to_owned(),
             environment: sources.environment,
             profiles: sources.profiles,

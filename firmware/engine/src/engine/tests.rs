@@ -10,10 +10,10 @@ use super::*;
 use crate::{LookAround, Networks, Surroundings, waiting::Condition};
 
 /// An engine without a supervisor, so its containers cannot run.
-fn engine(folder: &TempDir) -> Engine {
-    let images = ImageStore::open(ImageStoreOptions::new(folder.path().join("images"))).unwrap();
-    let layout = Layout::new(folder.path().join("run"), folder.path(), "/");
-    let links = ContainerLinks::new(folder.path().join("links"));
+fn engine(directory: &TempDir) -> Engine {
+    let images = ImageStore::open(ImageStoreOptions::new(directory.path().join("images"))).unwrap();
+    let layout = Layout::new(directory.path().join("run"), directory.path(), "/");
+    let links = ContainerLinks::new(directory.path().join("links"));
     let around: LookAround = Arc::new(Surroundings::default);
     let networks = Networks::open(layout.data_dir(), layout.run_dir(), &links, around).unwrap();
     Engine::open(Options { supervisor: Supervisor::absent(layout), images, networks }).unwrap()
@@ -30,8 +30,8 @@ fn enter(engine: &Engine, first_digits: &str, name: &str) -> Id {
 
 #[tokio::test]
 async fn containers_are_found_by_id_name_and_id_prefix() {
-    let folder = tempfile::tempdir().unwrap();
-    let engine = engine(&folder);
+    let directory = tempfile::tempdir().unwrap();
+    let engine = engine(&directory);
     let (one, two) = (enter(&engine, "abc1", "web"), enter(&engine, "abc2", "abc"));
     for name in [&one.to_string(), "web", "/web", "abc1"] {
         assert_eq!(engine.find(name).unwrap().id, one, "{name}");
@@ -45,8 +45,8 @@ async fn containers_are_found_by_id_name_and_id_prefix() {
 
 #[tokio::test]
 async fn names_are_unique_and_reusable_after_a_rename() {
-    let folder = tempfile::tempdir().unwrap();
-    let engine = engine(&folder);
+    let directory = tempfile::tempdir().unwrap();
+    let engine = engine(&directory);
     let (one, two) = (enter(&engine, "1", "web"), enter(&engine, "2", ""));
     assert!(names::is_name(&engine.get(two).unwrap().name), "a name is generated");
     let taken = engine.rename(two, "web").await.unwrap_err().to_string();
@@ -59,15 +59,15 @@ async fn names_are_unique_and_reusable_after_a_rename() {
     assert!(engine.rename(two, "a b").await.is_err());
     // The names survive a daemon restart.
     drop(engine);
-    let engine = self::engine(&folder);
+    let engine = self::engine(&directory);
     assert_eq!(engine.find("old-web").unwrap().id, one);
     assert_eq!(engine.find("web").unwrap().id, two);
 }
 
 #[tokio::test]
 async fn wait_observes_exits_from_the_time_of_the_call() {
-    let folder = tempfile::tempdir().unwrap();
-    let engine = engine(&folder);
+    let directory = tempfile::tempdir().unwrap();
+    let engine = engine(&directory);
     let id = enter(&engine, "1", "web");
     let [next, removed] = [Condition::NextExit, Condition::Removed].map(|it| engine.wait(id, it));
     assert_eq!(engine.wait(id, Condition::NotRunning).unwrap().await.code, 0, "it does not run");

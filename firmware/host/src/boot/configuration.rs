@@ -71,8 +71,8 @@ mod tests {
 
     #[test]
     fn a_file_is_read_undecoded_up_to_a_limit() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(FILE);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE);
         assert!(read_file(&path).unwrap_err().contains("is missing"));
         std::fs::write(&path, "[board]\n").unwrap();
         assert_eq!(read_file(&path).unwrap(), b"[board]\n");

@@ -45,9 +45,9 @@ pub(super) fn mount_all(findings: &mut Findings) {
              {error}"
         ));
     }
-    for (kind, folder, flags, options) in MOUNTS {
-        if let Err(error) = mount_one(kind, Path::new(folder), *flags, options) {
-            findings.problem(format!("failed to mount {folder}: {error}"));
+    for (kind, directory, flags, options) in MOUNTS {
+        if let Err(error) = mount_one(kind, Path::new(directory), *flags, options) {
+            findings.problem(format!("failed to mount {directory}: {error}"));
         }
     }
 }
@@ -55,13 +55,13 @@ pub(super) fn mount_all(findings: &mut Findings) {
 /// Mounts a virtual file system, creating the mount point. An existing mount is not an error.
 pub(crate) fn mount_one(
     kind: &str,
-    folder: &Path,
+    directory: &Path,
     flags: MsFlags,
     options: &str,
 ) -> Result<(), Errno> {
     // If this fails, the mount reports a more useful error.
-    let _ = fs::create_dir_all(folder);
-    match mount(Some(kind), folder, Some(kind), flags, Some(options)) {
+    let _ = fs::create_dir_all(directory);
+    match mount(Some(kind), directory, Some(kind), flags, Some(options)) {
         Ok(()) | Err(Errno::EBUSY) => Ok(()),
         Err(error) => Err(error),
     }
@@ -93,11 +93,11 @@ mod tests {
 
     #[test]
     fn parent_mounts_come_first() {
-        for (index, (_, folder, _, _)) in MOUNTS.iter().enumerate() {
+        for (index, (_, directory, _, _)) in MOUNTS.iter().enumerate() {
             let inside = MOUNTS[..index].iter().any(|(_, earlier, _, _)| {
-                Path::new(earlier).starts_with(folder) && earlier != folder
+                Path::new(earlier).starts_with(directory) && earlier != directory
             });
-            assert!(!inside, "{folder} would hide what was mounted before");
+            assert!(!inside, "{directory} would hide what was mounted before");
         }
     }
 }

@@ -112,8 +112,8 @@ mod tests {
 
     #[test]
     fn a_saved_report_is_read_back() {
-        let folder = tempfile::tempdir().unwrap();
-        let run_dir = folder.path().join("bramble");
+        let directory = tempfile::tempdir().unwrap();
+        let run_dir = directory.path().join("bramble");
         assert_eq!(Report::load(&run_dir).unwrap(), None, "a Linux host has no report");
         let phase = Phase {
             name: "data".to_owned(),
@@ -137,18 +137,18 @@ mod tests {
 
     #[test]
     fn an_invalid_report_is_an_error() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let load = |content: &[u8]| {
-            fs::write(folder.path().join(NAME), content).unwrap();
-            Report::load(folder.path())
+            fs::write(directory.path().join(NAME), content).unwrap();
+            Report::load(directory.path())
         };
         for content in [&b""[..], b"{", b"null", b"[]", b"\xff", b"{\"kernel_ms\": -1}"] {
             assert!(matches!(load(content), Err(ReportError::Content { .. })), "{content:?}");
         }
         let endless = vec![b' '; 2 << 20];
         assert!(matches!(load(&endless), Err(ReportError::File { .. })));
-        fs::remove_file(folder.path().join(NAME)).unwrap();
-        fs::create_dir(folder.path().join(NAME)).unwrap();
-        assert!(matches!(Report::load(folder.path()), Err(ReportError::File { .. })));
+        fs::remove_file(directory.path().join(NAME)).unwrap();
+        fs::create_dir(directory.path().join(NAME)).unwrap();
+        assert!(matches!(Report::load(directory.path()), Err(ReportError::File { .. })));
     }
 }

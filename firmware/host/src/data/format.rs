@@ -102,8 +102,8 @@ mod tests {
 
     #[test]
     fn formatting_overwrites_any_previous_content() {
-        let folder = tempfile::tempdir().unwrap();
-        let (template, partition) = (folder.path().join("t.gz"), folder.path().join("p"));
+        let directory = tempfile::tempdir().unwrap();
+        let (template, partition) = (directory.path().join("t.gz"), directory.path().join("p"));
         let mut content = vec![0; 3 * CHUNK + 17];
         content[1080] = 0x53;
         content[2 * CHUNK + 5] = 7;
@@ -122,8 +122,8 @@ mod tests {
 
     #[test]
     fn a_truncated_template_leaves_no_superblock() {
-        let folder = tempfile::tempdir().unwrap();
-        let (template, partition) = (folder.path().join("t.gz"), folder.path().join("p"));
+        let directory = tempfile::tempdir().unwrap();
+        let (template, partition) = (directory.path().join("t.gz"), directory.path().join("p"));
         let noise: Vec<u8> =
             (0..=250).map(|at: u8| at.wrapping_mul(at)).cycle().take(3 * CHUNK).collect();
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());

@@ -29,9 +29,9 @@ enum Step {
 }
 
 /// Creates or releases the reserve according to the free space. Failures are not fatal.
-pub(super) fn keep(folder: &Path) {
-    let path = folder.join(FILE);
-    let Ok(space) = statvfs(folder) else { return };
+pub(super) fn keep(directory: &Path) {
+    let path = directory.join(FILE);
+    let Ok(space) = statvfs(directory) else { return };
     let free = space.f_bavail.saturating_mul(space.f_frsize);
     match next_step(free, path.exists()) {
         Step::Nothing => {}
@@ -72,10 +72,10 @@ mod tests {
 
     #[test]
     fn the_reserve_is_a_file_of_its_size() {
-        let folder = tempfile::tempdir().unwrap();
-        keep(folder.path());
-        let free = statvfs(folder.path()).map(|space| space.f_bavail * space.f_frsize).unwrap();
-        let made = fs::metadata(folder.path().join(FILE)).map(|it| it.len()).ok();
+        let directory = tempfile::tempdir().unwrap();
+        keep(directory.path());
+        let free = statvfs(directory.path()).map(|space| space.f_bavail * space.f_frsize).unwrap();
+        let made = fs::metadata(directory.path().join(FILE)).map(|it| it.len()).ok();
         assert_eq!(made, (free > FREE_PLENTY).then_some(BYTES));
     }
 }

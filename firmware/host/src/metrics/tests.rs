@@ -60,12 +60,12 @@ fn disks_are_reported_without_their_partitions() {
 
 #[test]
 fn an_appliance_reports_its_data_partition_as_the_root() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let place = folder.path().to_string_lossy().into_owned();
+    let directory = tempfile::tempdir().expect("a directory");
+    let place = directory.path().to_string_lossy().into_owned();
     let mounts = format!(
         "none / rootfs rw 0 0\n/dev/mmcblk0p4 {place} ext4 rw 0 0\nnas:/films /films nfs rw 0 0\n"
     );
-    let found = disks::file_systems(&mounts, folder.path());
+    let found = disks::file_systems(&mounts, directory.path());
     for place in ["/", "/rootfs", &place] {
         let labels = [("mountpoint", place), ("fstype", "ext4"), ("device", "/dev/mmcblk0p4")];
         assert!(value(&found, "node_filesystem_avail_bytes", &labels).is_some(), "{place}");

@@ -74,7 +74,7 @@ fn is_mismatch(error: &LoadError) -> bool {
 
 /// Every device of every bus.
 fn devices(sys: &Path) -> Vec<PathBuf> {
-    let entries = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten();
+    let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
     entries(sys.join("bus"))
         .flat_map(|bus| entries(bus.path().join("devices")))
         .map(|device| device.path())

@@ -85,9 +85,9 @@ fn a_loaded_module_is_not_loaded_again() {
     let modules = Modules::of_this_kernel(&places).unwrap();
 
     for name in ["crc16", "mbcache", "jbd2", "ext4"] {
-        let folder = places.sources.sys.join("module").join(name);
-        fs::create_dir_all(&folder).unwrap();
-        fs::write(folder.join("initstate"), "live\n").unwrap();
+        let directory = places.sources.sys.join("module").join(name);
+        fs::create_dir_all(&directory).unwrap();
+        fs::write(directory.join("initstate"), "live\n").unwrap();
     }
     assert_eq!(modules.load("fs-ext4").unwrap(), 0);
     fs::write(places.sources.sys.join("module/ext4/initstate"), "coming\n").unwrap();

@@ -61,10 +61,10 @@ impl BlobStore {
 
     /// Deletes the oldest partial downloads beyond the limit.
     pub(super) fn prune_partial(&self) -> Result<(), BlobError> {
-        let folder = self.root.join("partial");
+        let directory = self.root.join("partial");
         let mut found: Vec<(SystemTime, PathBuf)> = Vec::new();
-        for entry in fs::read_dir(&folder).map_err(failed("list", &folder))? {
-            let entry = entry.map_err(failed("list", &folder))?;
+        for entry in fs::read_dir(&directory).map_err(failed("list", &directory))? {
+            let entry = entry.map_err(failed("list", &directory))?;
             let modified = entry.metadata().and_then(|metadata| metadata.modified());
             found.push((modified.unwrap_or(SystemTime::UNIX_EPOCH), entry.path()));
         }

@@ -4,7 +4,7 @@ fn builder() -> ImageBuilder {
     ImageBuilder::new()
         .platform(Platform { os: "linux".to_owned(), architecture: "arm64".to_owned() })
         .file("/bin/whoami", FileContent::Bytes(b"binary".to_vec()), 0o755)
-        .folder("/tmp", 0o1777)
+        .directory("/tmp", 0o1777)
         .symlink("/sh", "/bin/whoami")
         .entrypoint(["/bin/whoami"])
         .command(["--port", "80"])

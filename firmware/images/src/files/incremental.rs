@@ -170,9 +170,9 @@ impl TrackedFiles {
     }
 
     fn root(&self) -> io::Result<Found> {
-        let folder = self.files.root.try_clone()?;
-        let stat = statat(&folder, &self.own_name[..], AtFlags::SYMLINK_NOFOLLOW)?;
-        Ok(Found { folder, own_name: self.own_name.clone(), name: self.name.clone(), stat })
+        let directory = self.files.root.try_clone()?;
+        let stat = statat(&directory, &self.own_name[..], AtFlags::SYMLINK_NOFOLLOW)?;
+        Ok(Found { directory, own_name: self.own_name.clone(), name: self.name.clone(), stat })
     }
 
     /// Programs differ in how many replacement characters they print for invalid UTF-8.

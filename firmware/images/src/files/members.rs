@@ -60,7 +60,7 @@ impl Member {
     pub const fn kind(&self) -> FileType {
         match self.entry.kind {
             EntryKind::File | EntryKind::HardLink => FileType::RegularFile,
-            EntryKind::Folder => FileType::Directory,
+            EntryKind::Directory => FileType::Directory,
             EntryKind::Symlink => FileType::Symlink,
             EntryKind::CharDevice => FileType::CharacterDevice,
             EntryKind::BlockDevice => FileType::BlockDevice,
@@ -93,7 +93,7 @@ impl Member {
         header.set_entry_type(match entry.kind {
             EntryKind::File => EntryType::Regular,
             EntryKind::HardLink => EntryType::Link,
-            EntryKind::Folder => EntryType::Directory,
+            EntryKind::Directory => EntryType::Directory,
             EntryKind::Symlink => EntryType::Symlink,
             EntryKind::CharDevice => EntryType::Char,
             EntryKind::BlockDevice => EntryType::Block,

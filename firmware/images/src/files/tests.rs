@@ -13,20 +13,20 @@ use crate::{Compression, Compressor, tar_writer::TarWriter};
 
 /// A container root, beside a file that must stay unreachable.
 struct Scene {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Scene {
     fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir_all(folder.path().join("root/data/deep")).unwrap();
-        fs::write(folder.path().join("secret"), "outside").unwrap();
-        fs::write(folder.path().join("root/data/deep/file"), "inside").unwrap();
-        Self { folder }
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir_all(directory.path().join("root/data/deep")).unwrap();
+        fs::write(directory.path().join("secret"), "outside").unwrap();
+        fs::write(directory.path().join("root/data/deep/file"), "inside").unwrap();
+        Self { directory }
     }
 
     fn root(&self) -> std::path::PathBuf {
-        self.folder.path().join("root")
+        self.directory.path().join("root")
     }
 
     fn files(&self) -> Files {
@@ -128,7 +128,7 @@ fn stat_resolves_link_targets_inside_the_root() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn no_archive_escapes_its_root() {
     let scene = Scene::new();
-    let outside = scene.folder.path().join("secret");
+    let outside = scene.directory.path().join("secret");
     let absolute = outside.to_str().unwrap().to_owned();
     let up = "../".repeat(40) + &absolute;
     for (link, through) in [(absolute.as_str(), "link"), (up.as_str(), "link")] {
@@ -136,9 +136,9 @@ fn no_archive_escapes_its_root() {
             [(EntryType::Symlink, "link", link), (EntryType::Regular, through, "overwritten")];
         scene.unpack("/data", &archive(&entries)).unwrap();
     }
-    let folder = scene.folder.path().to_str().unwrap();
+    let directory = scene.directory.path().to_str().unwrap();
     let entries =
-        [(EntryType::Symlink, "up", folder), (EntryType::Regular, "up/secret", "overwritten")];
+        [(EntryType::Symlink, "up", directory), (EntryType::Regular, "up/secret", "overwritten")];
     // The link points to a directory that the container does not have.
     let _ = scene.unpack("/data", &archive(&entries));
     let linked = archive(&[(EntryType::Link, "twin", &absolute)]);
@@ -178,13 +178,13 @@ fn file_type_changes_can_be_forbidden() {
     let file = [(EntryType::Regular, "deep", "")];
     let refused = "`deep` cannot overwrite directory with non-directory";
     assert_eq!(unpack(&file, options), Err(refused.to_owned()));
-    let folder = [(EntryType::Directory, "deep/file", "")];
-    assert!(unpack(&folder, options).is_err());
+    let directory = [(EntryType::Directory, "deep/file", "")];
+    assert!(unpack(&directory, options).is_err());
     assert_eq!(unpack(&file, Unpacking::default()), Ok(()));
     assert!(scene.root().join("data/deep").is_file());
     assert!(matches!(
         scene.files().unpack("/data/deep", &b""[..], options),
-        Err(FilesError::NotFolder { .. } | FilesError::Missing { .. })
+        Err(FilesError::NotDirectory { .. } | FilesError::Missing { .. })
     ));
 }
 
@@ -253,8 +253,8 @@ fn a_volumes_files_keep_their_attributes_and_access_control_lists() {
     // `cap_net_raw=ep`.
     let right =
         [&0x0200_0001_u32.to_le_bytes()[..], &(1_u32 << 13).to_le_bytes(), &[0; 12]].concat();
-    let folder = tempfile::tempdir().unwrap();
-    let (data, new) = (folder.path().join("data"), folder.path().join("new"));
+    let directory = tempfile::tempdir().unwrap();
+    let (data, new) = (directory.path().join("data"), directory.path().join("new"));
     fs::create_dir_all(data.join("deep")).unwrap();
     fs::create_dir(&new).unwrap();
     fs::write(data.join("deep/file"), "inside").unwrap();
@@ -270,7 +270,7 @@ fn a_volumes_files_keep_their_attributes_and_access_control_lists() {
     for (path, name, value) in set {
         lsetxattr(data.join(path), name, value, XattrFlags::empty()).unwrap();
     }
-    let files = Files::of_volume(folder.path()).unwrap();
+    let files = Files::of_volume(directory.path()).unwrap();
     let mut archive = Vec::new();
     files.pack("/data/.", &mut archive).unwrap();
     let options = Unpacking { is_whole: true, ..Unpacking::default() };
@@ -283,7 +283,7 @@ fn a_volumes_files_keep_their_attributes_and_access_control_lists() {
     }
     // For containers, `docker cp` keeps the same attributes as Docker.
     let mut archive = Vec::new();
-    Files::below(folder.path()).unwrap().pack("/data/deep/file", &mut archive).unwrap();
+    Files::below(directory.path()).unwrap().pack("/data/deep/file", &mut archive).unwrap();
     let has = |text: &str| archive.windows(text.len()).any(|part| part == text.as_bytes());
     assert!(has("security.capability") && !has("user.two") && !has("posix_acl"));
 }

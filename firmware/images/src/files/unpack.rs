@@ -17,7 +17,7 @@ use crate::{
     compression::{CHUNK_BYTES, Decoded},
     space::SpaceWatch,
     tar_stream::{Entry, EntryKind, TarReader},
-    unpack::{FOLDER_PATHS_BYTES, Location, Present, Tree, fill, readable},
+    unpack::{DIRECTORY_PATHS_BYTES, Location, Present, Tree, fill, readable},
 };
 
 /// Further warnings are only counted.
@@ -37,7 +37,7 @@ pub struct Unpacking {
 
 struct Unpacker<'a> {
     tree: Tree,
-    folder: &'a Location,
+    directory: &'a Location,
     options: Unpacking,
     files: &'a Files,
     /// For a volume, the attributes of the current entry. They bypass the tree's filter for images.
@@ -47,36 +47,36 @@ struct Unpacker<'a> {
     warnings: Vec<String>,
     warning_count: usize,
     /// Directory mtimes, applied after their entries are written.
-    folder_times: Vec<(Location, i64, u32)>,
-    folder_bytes: usize,
+    directory_times: Vec<(Location, i64, u32)>,
+    directory_bytes: usize,
     chunk: Vec<u8>,
 }
 
-/// Unpacks an archive, compressed or not, into `folder` below `root`.
+/// Unpacks an archive, compressed or not, into `directory` below `root`.
 pub(super) fn unpack(
     root: OwnedFd,
-    folder: &Location,
+    directory: &Location,
     archive: impl Read,
     options: Unpacking,
     files: &Files,
 ) -> Result<Vec<String>, FilesError> {
     let limits = &files.limits;
-    let shown = readable(folder.as_bytes());
+    let shown = readable(directory.as_bytes());
     let tree = Tree::of_container(root, limits.depth).map_err(|error| failed(&shown, error))?;
     let decoded = Decoded::new(archive, limits).map_err(TarError::Read)?;
     let mut archive = TarReader::new(decoded, limits.layer_entries, limits);
     archive.is_incremental = files.is_incremental;
     let mut unpacker = Unpacker {
         tree,
-        folder,
+        directory,
         options,
         files,
         attributes: Vec::new(),
         has_acls: false,
         warnings: Vec::new(),
         warning_count: 0,
-        folder_times: Vec::new(),
-        folder_bytes: 0,
+        directory_times: Vec::new(),
+        directory_bytes: 0,
         chunk: vec![0; CHUNK_BYTES],
     };
     while let Some(mut entry) = archive.next_entry()? {
@@ -93,9 +93,9 @@ pub(super) fn unpack(
     if options.is_whole {
         archive.expect_end()?;
     }
-    let Unpacker { mut tree, folder_times, mut warnings, warning_count, .. } = unpacker;
-    for (location, seconds, nanoseconds) in folder_times.into_iter().rev() {
-        tree.set_folder_time(&location, seconds, nanoseconds)
+    let Unpacker { mut tree, directory_times, mut warnings, warning_count, .. } = unpacker;
+    for (location, seconds, nanoseconds) in directory_times.into_iter().rev() {
+        tree.set_directory_time(&location, seconds, nanoseconds)
             .map_err(|error| failed(&readable(location.as_bytes()), error))?;
     }
     // Drain trailing data, because the sender may block until it is read.
@@ -119,13 +119,13 @@ impl Unpacker<'_> {
         let result = match place(&entry.path, &self.files.limits) {
             // The target directory already exists.
             Ok(location) if location.name().is_none() => match entry.kind {
-                EntryKind::Folder if self.options.is_whole => {
-                    self.write(entry, location.below(self.folder), archive)
+                EntryKind::Directory if self.options.is_whole => {
+                    self.write(entry, location.below(self.directory), archive)
                 }
-                EntryKind::Folder => Ok(()),
+                EntryKind::Directory => Ok(()),
                 _ => Err(refused("must be a directory".to_owned())),
             },
-            Ok(location) => self.write(entry, location.below(self.folder), archive),
+            Ok(location) => self.write(entry, location.below(self.directory), archive),
             Err(error) => Err(error),
         };
         result.map_err(|error| {
@@ -143,12 +143,12 @@ impl Unpacker<'_> {
         location: Location,
         archive: &mut TarReader<R>,
     ) -> Result<(), Present> {
-        let is_folder = entry.kind == EntryKind::Folder;
+        let is_directory = entry.kind == EntryKind::Directory;
         if self.options.keeps_kinds
-            && let Some(was_folder) = self.tree.has_folder(&location)?
-            && was_folder != is_folder
+            && let Some(was_directory) = self.tree.has_directory(&location)?
+            && was_directory != is_directory
         {
-            let reason = match is_folder {
+            let reason = match is_directory {
                 true => "cannot overwrite non-directory with directory",
                 false => "cannot overwrite directory with non-directory",
             };
@@ -161,11 +161,11 @@ impl Unpacker<'_> {
                 self.copy(file, archive)?;
                 self.tree.finish_file(file, entry)
             }
-            EntryKind::Folder => self.tree.folder(&location, entry),
+            EntryKind::Directory => self.tree.directory(&location, entry),
             EntryKind::HardLink => {
                 let target = Location::parse(&entry.link, self.files.limits.depth)
                     .map_err(|error| Present::Refused(format!("has a link target that {error}")))?;
-                return self.tree.hard_link(&location, &target.below(self.folder));
+                return self.tree.hard_link(&location, &target.below(self.directory));
             }
             EntryKind::Symlink => self.tree.symlink(&location, entry),
             EntryKind::Fifo => self.tree.node(&location, entry),
@@ -201,12 +201,12 @@ impl Unpacker<'_> {
                 opened.map_or_else(|| self.tree.handle(&location), |file| Ok(file.into()))?;
             self.set_attributes(&file, entry)?;
         }
-        if is_folder && entry.size > 0 {
+        if is_directory && entry.size > 0 {
             let mut listing = Vec::new();
             archive.read_to_end(&mut listing)?;
             self.tree.purge(&location, &listing)?;
         }
-        if is_folder { self.remember(location, entry) } else { Ok(()) }
+        if is_directory { self.remember(location, entry) } else { Ok(()) }
     }
 
     fn set_attributes(&mut self, file: &OwnedFd, entry: &Entry) -> io::Result<()> {
@@ -245,29 +245,29 @@ impl Unpacker<'_> {
 
     /// Sets the times of all directories but the ancestors of `current`, and forgets them. Archives
     /// are depth-first, so this lets a volume have any number of directories.
-    fn finish_other_folders(&mut self, current: &Location) -> io::Result<()> {
-        for (location, seconds, nanoseconds) in std::mem::take(&mut self.folder_times) {
+    fn finish_other_directories(&mut self, current: &Location) -> io::Result<()> {
+        for (location, seconds, nanoseconds) in std::mem::take(&mut self.directory_times) {
             if current.as_bytes().starts_with(location.as_bytes()) {
-                self.folder_times.push((location, seconds, nanoseconds));
+                self.directory_times.push((location, seconds, nanoseconds));
             } else {
-                self.folder_bytes -= location.bytes();
-                self.tree.set_folder_time(&location, seconds, nanoseconds)?;
+                self.directory_bytes -= location.bytes();
+                self.tree.set_directory_time(&location, seconds, nanoseconds)?;
             }
         }
         Ok(())
     }
 
     fn remember(&mut self, location: Location, entry: &Entry) -> Result<(), Present> {
-        if self.options.is_whole && self.folder_bytes + location.bytes() > FOLDER_PATHS_BYTES {
-            self.finish_other_folders(&location)?;
+        if self.options.is_whole && self.directory_bytes + location.bytes() > DIRECTORY_PATHS_BYTES {
+            self.finish_other_directories(&location)?;
         }
-        self.folder_bytes += location.bytes();
-        if self.folder_bytes > FOLDER_PATHS_BYTES {
+        self.directory_bytes += location.bytes();
+        if self.directory_bytes > DIRECTORY_PATHS_BYTES {
             let what = "total length of directory paths in bytes";
-            let over = OverLimit { what, limit: FOLDER_PATHS_BYTES as u64 };
+            let over = OverLimit { what, limit: DIRECTORY_PATHS_BYTES as u64 };
             return Err(Present::Refused(format!("cannot be extracted: {over}")));
         }
-        self.folder_times.push((location, entry.seconds, entry.nanoseconds));
+        self.directory_times.push((location, entry.seconds, entry.nanoseconds));
         Ok(())
     }
 }

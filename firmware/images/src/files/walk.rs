@@ -56,8 +56,8 @@ pub(super) fn walk(
     files: &Files,
     visitor: &mut Visitor<'_>,
 ) -> Result<(), FilesError> {
-    let Found { folder, own_name, name, stat } = found;
-    let (parent, limits) = (folder.as_fd(), &files.limits);
+    let Found { directory, own_name, name, stat } = found;
+    let (parent, limits) = (directory.as_fd(), &files.limits);
     let root = Visit { ancestors: &[], directory: None, parent, own_name, name, stat };
     let (mut levels, mut name) = (Vec::from_iter(root.enter(limits, visitor)?), name.clone());
     while let Some(level) = levels.last_mut() {

@@ -54,12 +54,12 @@ impl Inner {
             return Ok(());
         }
         tags.retain(|_, digest| self.state().images.contains_key(digest));
-        index::replace(&self.folder.join(FILE), postcard::to_stdvec(&PulledFile::V1(tags)))
+        index::replace(&self.directory.join(FILE), postcard::to_stdvec(&PulledFile::V1(tags)))
     }
 
     /// An unreadable record counts as empty, so the stored images take precedence.
     fn read_pulled(&self) -> Tags {
-        match index::load(&self.folder.join(FILE)) {
+        match index::load(&self.directory.join(FILE)) {
             Ok(Some(PulledFile::V1(tags))) => tags,
             Ok(None) => Tags::new(),
             Err(error) => {

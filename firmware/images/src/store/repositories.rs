@@ -341,7 +341,7 @@ impl Inner {
         let is_here = |digest| self.blobs.size(digest).is_some() || loose.contains(&digest);
         pushed.long_digests.retain(|_, digest| is_here(*digest));
         if pushed != before {
-            pushed.write(&self.folder.join("pushed"))?;
+            pushed.write(&self.directory.join("pushed"))?;
             self.state().pushed = pushed;
         }
         Ok(())

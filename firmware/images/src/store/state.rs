@@ -55,7 +55,7 @@ impl Inner {
         let mut images = before.clone();
         let result = act(&mut images, &containers)?;
         if images != before {
-            index::write(&self.folder.join("index"), &images)?;
+            index::write(&self.directory.join("index"), &images)?;
             self.state().images = images;
             self.changes.send_modify(|count| *count += 1);
         }
@@ -180,8 +180,8 @@ impl Inner {
                     tracing::warn!(%digest, error = &error as &dyn std::error::Error, "failed to remove a blob");
                 }
             }
-            let folders = ["layers", "making"].map(|name| fs::read_dir(self.folder.join(name)));
-            for entry in folders.into_iter().flatten().flatten().flatten() {
+            let directories = ["layers", "making"].map(|name| fs::read_dir(self.directory.join(name)));
+            for entry in directories.into_iter().flatten().flatten().flatten() {
                 let text = format!("sha256:{}", entry.file_name().to_string_lossy());
                 let inheriting = layer_stack::parse_name(&entry.file_name().to_string_lossy());
                 if text.parse().is_ok_and(|digest| needed.contains(&digest))

@@ -102,7 +102,7 @@ fn legacy_entry_types_are_recognized_and_links_have_no_data() {
     bytes.extend(header(b'1', "hard", "file", 10_000).as_bytes());
     bytes.extend(entry_bytes(b'6', "pipe", b""));
     let kinds: Vec<_> = read_all(bytes).unwrap().into_iter().map(|(entry, _)| entry.kind).collect();
-    let expected = [EntryKind::Folder, EntryKind::File, EntryKind::HardLink, EntryKind::Fifo];
+    let expected = [EntryKind::Directory, EntryKind::File, EntryKind::HardLink, EntryKind::Fifo];
     assert_eq!(kinds, expected);
 }
 

@@ -84,7 +84,7 @@ fn look_up(layer: &Path, location: &Location) -> io::Result<Lookup> {
 
 fn describe(location: &Location, found: &fs::Metadata, file: &File) -> io::Result<Entry> {
     Ok(Entry {
-        kind: if found.is_dir() { EntryKind::Folder } else { EntryKind::File },
+        kind: if found.is_dir() { EntryKind::Directory } else { EntryKind::File },
         path: location.as_bytes().to_vec(),
         link: Vec::new(),
         size: found.len(),

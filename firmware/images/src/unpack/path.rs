@@ -75,12 +75,12 @@ impl Location {
         Ok(Self(path))
     }
 
-    /// This path appended to `folder`.
-    pub(crate) fn below(&self, folder: &Self) -> Self {
-        match (folder.0.is_empty(), self.0.is_empty()) {
+    /// This path appended to `directory`.
+    pub(crate) fn below(&self, directory: &Self) -> Self {
+        match (directory.0.is_empty(), self.0.is_empty()) {
             (true, _) => self.clone(),
-            (_, true) => folder.clone(),
-            _ => Self([&folder.0[..], &self.0].join(&b'/')),
+            (_, true) => directory.clone(),
+            _ => Self([&directory.0[..], &self.0].join(&b'/')),
         }
     }
 

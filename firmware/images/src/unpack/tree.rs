@@ -30,7 +30,7 @@ use crate::{
 const DISCARD: &str = "discard";
 /// The kernel's limit on an attribute name.
 const ATTRIBUTE_NAME_BYTES: usize = 255;
-const FOLDER_MODE: Mode = Mode::from_raw_mode(0o755);
+const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o755);
 
 /// Why an entry could not be written.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ impl From<io::Error> for Present {
 enum Former {
     Nothing,
     Whiteout,
-    Folder,
+    Directory,
 }
 
 /// A directory being written: either a single layer, or the root of a possibly running container.
@@ -116,20 +116,20 @@ impl Tree {
     }
 
     /// Creates a directory if necessary and sets its attributes.
-    pub(crate) fn folder(&mut self, location: &Location, entry: &Entry) -> Result<(), Present> {
+    pub(crate) fn directory(&mut self, location: &Location, entry: &Entry) -> Result<(), Present> {
         let Some(name) = location.name() else {
             return set_attributes(&self.root, entry);
         };
         let parent = self.parent_of(location)?;
         let former = self.clear(&parent, name, true)?;
-        if former != Former::Folder {
-            mkdirat(&*parent, name, FOLDER_MODE)?;
+        if former != Former::Directory {
+            mkdirat(&*parent, name, DIRECTORY_MODE)?;
         }
-        let folder = open_directory(&parent, name)?;
+        let directory = open_directory(&parent, name)?;
         if former == Former::Whiteout {
-            hide_all(&folder)?;
+            hide_all(&directory)?;
         }
-        set_attributes(&folder, entry)
+        set_attributes(&directory, entry)
     }
 
     /// Creates an empty file for writing.
@@ -216,13 +216,13 @@ impl Tree {
     }
 
     /// Makes a directory opaque.
-    pub(super) fn hide_folder(&mut self, location: &Location) -> Result<(), Present> {
-        let folder = self.folder_at(location)?;
-        Ok(hide_all(&open_directory(&folder, b".")?)?)
+    pub(super) fn hide_directory(&mut self, location: &Location) -> Result<(), Present> {
+        let directory = self.directory_at(location)?;
+        Ok(hide_all(&open_directory(&directory, b".")?)?)
     }
 
     /// Sets a directory's time, if it is still there.
-    pub(crate) fn set_folder_time(
+    pub(crate) fn set_directory_time(
         &mut self,
         location: &Location,
         seconds: i64,
@@ -230,7 +230,7 @@ impl Tree {
     ) -> io::Result<()> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         match self.open_in(location.as_bytes(), flags, ResolveFlags::empty()) {
-            Ok(folder) => Ok(futimens(folder, &times(seconds, nanoseconds))?),
+            Ok(directory) => Ok(futimens(directory, &times(seconds, nanoseconds))?),
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(()),
             Err(errno) => Err(errno.into()),
         }
@@ -246,11 +246,11 @@ impl Tree {
     pub(crate) fn purge(&mut self, location: &Location, listing: &[u8]) -> Result<(), Present> {
         let names = listing.split(|byte| *byte == 0).filter_map(|record| record.get(1..));
         let kept: BTreeSet<&[u8]> = names.chain([&b"."[..], b".."]).collect();
-        let folder = self.existing(location)?;
-        for entry in Dir::new(open_directory(&folder, b".")?)? {
+        let directory = self.existing(location)?;
+        for entry in Dir::new(open_directory(&directory, b".")?)? {
             let entry = entry?;
             if !kept.contains(entry.file_name().to_bytes()) {
-                self.clear(&folder, entry.file_name().to_bytes(), false)?;
+                self.clear(&directory, entry.file_name().to_bytes(), false)?;
             }
         }
         Ok(())
@@ -274,12 +274,12 @@ impl Tree {
         &mut self,
         parent: &OwnedFd,
         name: &[u8],
-        is_for_folder: bool,
+        is_for_directory: bool,
     ) -> Result<Former, Present> {
         let Some(stat) = look(parent, name)? else { return Ok(Former::Nothing) };
         if is_directory(&stat) {
-            if is_for_folder {
-                return Ok(Former::Folder);
+            if is_for_directory {
+                return Ok(Former::Directory);
             }
             match &self.discard {
                 Some(discard) => renameat(parent, name, discard, self.discarded.to_string())?,
@@ -295,7 +295,7 @@ impl Tree {
     }
 
     fn parent_of(&mut self, location: &Location) -> Result<Rc<OwnedFd>, Present> {
-        self.folder_at(&location.parent())
+        self.directory_at(&location.parent())
     }
 
     /// Whether an entry is a whiteout. A container's merged view has none.
@@ -304,23 +304,23 @@ impl Tree {
     }
 
     /// Whether `location` is a directory, or `None` if it does not exist.
-    pub(crate) fn has_folder(&mut self, location: &Location) -> Result<Option<bool>, Present> {
+    pub(crate) fn has_directory(&mut self, location: &Location) -> Result<Option<bool>, Present> {
         let Some(name) = location.name() else { return Ok(Some(true)) };
         let parent = self.parent_of(location)?;
         Ok(look(&parent, name)?.map(|stat| is_directory(&stat)))
     }
 
     /// Opens the directory at `location`, creating it and its parents if necessary.
-    fn folder_at(&mut self, location: &Location) -> Result<Rc<OwnedFd>, Present> {
-        if let Some((_, folder)) = self.last.as_ref().filter(|(last, _)| last == location) {
-            return Ok(Rc::clone(folder));
+    fn directory_at(&mut self, location: &Location) -> Result<Rc<OwnedFd>, Present> {
+        if let Some((_, directory)) = self.last.as_ref().filter(|(last, _)| last == location) {
+            return Ok(Rc::clone(directory));
         }
-        let folder = match self.existing(location) {
-            Err(Present::Io(error)) if is_missing(&error) => self.make_folders(location)?,
+        let directory = match self.existing(location) {
+            Err(Present::Io(error)) if is_missing(&error) => self.make_directories(location)?,
             result => result?,
         };
-        self.last = Some((location.clone(), Rc::clone(&folder)));
-        Ok(folder)
+        self.last = Some((location.clone(), Rc::clone(&directory)));
+        Ok(directory)
     }
 
     /// The directory at `location`. Symlinks in the path are followed inside the layer.
@@ -331,14 +331,14 @@ impl Tree {
             Err(Errno::LOOP) => {}
             result => return Ok(Rc::new(result?)),
         }
-        let folder = self.open_in(path, flags, ResolveFlags::empty())?;
+        let directory = self.open_in(path, flags, ResolveFlags::empty())?;
         // Symlinks can nest directories beyond any path length, which makes removal unbounded.
-        if depth_of(&folder)?.saturating_sub(self.root_depth) > self.depth {
+        if depth_of(&directory)?.saturating_sub(self.root_depth) > self.depth {
             return Err(Present::Refused(
                 "is nested too deeply after resolving symbolic links".to_owned(),
             ));
         }
-        Ok(Rc::new(folder))
+        Ok(Rc::new(directory))
     }
 
     fn open_in(
@@ -352,16 +352,16 @@ impl Tree {
         open_in(&self.root, path, flags, more)
     }
 
-    fn make_folders(&mut self, location: &Location) -> Result<Rc<OwnedFd>, Present> {
+    fn make_directories(&mut self, location: &Location) -> Result<Rc<OwnedFd>, Present> {
         let mut parent = self.existing(&Location::parse(b"", 0)?)?;
         for step in location.ladder() {
             parent = match self.existing(&step) {
                 Err(Present::Io(error)) if is_missing(&error) => {
                     let name = step.name().unwrap_or_default();
                     let inherited = self.lower.find(&step)?;
-                    self.make_folder(&parent, name)?;
+                    self.make_directory(&parent, name)?;
                     if let Some((entry, _)) = inherited
-                        && entry.kind == EntryKind::Folder
+                        && entry.kind == EntryKind::Directory
                     {
                         set_attributes(open_directory(&parent, name)?, &entry)?;
                     }
@@ -374,12 +374,12 @@ impl Tree {
     }
 
     /// Creates an implicit parent directory. If it replaces a whiteout, it is made opaque.
-    fn make_folder(&self, parent: &OwnedFd, name: &[u8]) -> Result<(), Present> {
+    fn make_directory(&self, parent: &OwnedFd, name: &[u8]) -> Result<(), Present> {
         match look(parent, name)? {
-            None => mkdirat(parent, name, FOLDER_MODE)?,
+            None => mkdirat(parent, name, DIRECTORY_MODE)?,
             Some(stat) if self.is_hidden(&stat) => {
                 unlinkat(parent, name, AtFlags::empty())?;
-                mkdirat(parent, name, FOLDER_MODE)?;
+                mkdirat(parent, name, DIRECTORY_MODE)?;
                 hide_all(&open_directory(parent, name)?)?;
             }
             Some(_) => {
@@ -401,13 +401,13 @@ fn look(parent: &OwnedFd, name: &[u8]) -> Result<Option<Stat>, Present> {
     }
 }
 
-fn hide_all(folder: &OwnedFd) -> rustix::io::Result<()> {
-    fsetxattr(folder, OPAQUE, b"y", XattrFlags::empty())
+fn hide_all(directory: &OwnedFd) -> rustix::io::Result<()> {
+    fsetxattr(directory, OPAQUE, b"y", XattrFlags::empty())
 }
 
 /// The depth of an open directory.
-fn depth_of(folder: &OwnedFd) -> io::Result<usize> {
-    Ok(path_of(folder)?.components().count())
+fn depth_of(directory: &OwnedFd) -> io::Result<usize> {
+    Ok(path_of(directory)?.components().count())
 }
 
 fn times(seconds: i64, nanoseconds: u32) -> Timestamps {

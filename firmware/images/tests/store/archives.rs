@@ -34,7 +34,7 @@ impl Tar {
         self
     }
 
-    pub(crate) fn folder(self, path: &str) -> Self {
+    pub(crate) fn directory(self, path: &str) -> Self {
         self.mode(b'5', path, 0o755, b"")
     }
 
@@ -210,7 +210,7 @@ pub(crate) fn descriptor(parts: &Parts, name: Option<&str>) -> Value {
 /// An OCI archive with these blobs and index entries.
 pub(crate) fn oci_of(blobs: &BTreeMap<String, Vec<u8>>, manifests: &[Value]) -> Tar {
     let index = json!({"schemaVersion": 2, "manifests": manifests});
-    let mut tar = Tar::new().folder("blobs/").folder("blobs/sha256/");
+    let mut tar = Tar::new().directory("blobs/").directory("blobs/sha256/");
     for (hex, bytes) in blobs {
         tar = tar.file(&format!("blobs/sha256/{hex}"), bytes);
     }
@@ -230,11 +230,11 @@ pub(crate) fn saved(parts: &Parts, name: &str) -> Vec<u8> {
     let mut paths = Vec::new();
     let mut seen = BTreeMap::new();
     for (number, hex) in parts.layers.iter().enumerate() {
-        let folder = format!("{number:064}");
-        tar = tar.folder(&format!("{folder}/")).file(&format!("{folder}/VERSION"), b"1.0");
-        tar = tar.file(&format!("{folder}/json"), b"{}");
-        let path = format!("{folder}/layer.tar");
-        tar = match seen.insert(hex, folder) {
+        let directory = format!("{number:064}");
+        tar = tar.directory(&format!("{directory}/")).file(&format!("{directory}/VERSION"), b"1.0");
+        tar = tar.file(&format!("{directory}/json"), b"{}");
+        let path = format!("{directory}/layer.tar");
+        tar = match seen.insert(hex, directory) {
             Some(first) => tar.symlink(&path, &format!("../{first}/layer.tar")),
             None => tar.file(&path, &parts.blobs[hex]),
         };

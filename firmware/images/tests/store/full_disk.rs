@@ -22,11 +22,11 @@ struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
     fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("a directory");
         let options = c"size=8m,nr_inodes=400,mode=700";
-        mount("tmpfs", folder.path(), "tmpfs", MountFlags::empty(), options)
+        mount("tmpfs", directory.path(), "tmpfs", MountFlags::empty(), options)
             .expect("mounting requires root");
-        Self(folder)
+        Self(directory)
     }
 
     fn path(&self) -> &Path {
@@ -39,8 +39,8 @@ impl SmallDisk {
     }
 
     fn entries(&self) -> usize {
-        let folders = ["blobs/sha256", "layers", "incoming", "unpacking", "trash", "partial"];
-        folders.iter().map(|name| fs::read_dir(self.path().join(name)).unwrap().count()).sum()
+        let directories = ["blobs/sha256", "layers", "incoming", "unpacking", "trash", "partial"];
+        directories.iter().map(|name| fs::read_dir(self.path().join(name)).unwrap().count()).sum()
     }
 }
 
@@ -68,7 +68,7 @@ fn a_full_disk_is_reported_and_cleaned_up() {
         let store = open(disk.path(), Limits { reserve_bytes, ..Limits::default() });
         let before = disk.free();
         let small = image(&[Tar::new().file("small", &noise(100_000)).end()], gzip);
-        let crowd: Vec<u8> = (0..500).fold(Tar::new(), |tar, n| tar.folder(&n.to_string())).end();
+        let crowd: Vec<u8> = (0..500).fold(Tar::new(), |tar, n| tar.directory(&n.to_string())).end();
         for archive in [
             // Too large to spool.
             oci(&image(&[Tar::new().file("a", &noise(9 << 20)).end()], plain), None),

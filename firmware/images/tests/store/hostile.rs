@@ -49,8 +49,8 @@ fn harmless(layer: impl Fn(&str) -> Vec<u8>) -> (Scene, PathBuf) {
         panic!("{}", chain(&error));
     });
     assert!(fingerprint(&outside) == before, "something outside changed");
-    let folder = scene.layer(images[0].layers[0]);
-    (scene, folder)
+    let directory = scene.layer(images[0].layers[0]);
+    (scene, directory)
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn paths_that_leave_the_layer_are_refused() {
     refused(|_| Tar::new().file("../evil", b"x").end(), "escapes the layer");
     refused(|_| Tar::new().file("a/../../evil", b"x").end(), "escapes the layer");
     refused(|_| Tar::new().file("/../evil", b"x").end(), "escapes the layer");
-    refused(|_| Tar::new().folder("..").end(), "escapes the layer");
+    refused(|_| Tar::new().directory("..").end(), "escapes the layer");
     refused(|_| Tar::new().symlink("../evil", "/etc").end(), "escapes the layer");
     refused(|_| Tar::new().hard_link("evil", "../../outside/secret").end(), "escapes the layer");
     refused(|_| Tar::new().file("a/../../.wh.secret", b"").end(), "escapes the layer");
@@ -66,10 +66,10 @@ fn paths_that_leave_the_layer_are_refused() {
 
 #[test]
 fn absolute_paths_are_relative_to_the_layer() {
-    let (_scene, folder) = harmless(|outside| {
+    let (_scene, directory) = harmless(|outside| {
         Tar::new().file("/etc/evil", b"x").file(&format!("{outside}/secret"), b"x").end()
     });
-    assert!(folder.join("etc/evil").is_file());
+    assert!(directory.join("etc/evil").is_file());
 }
 
 #[test]
@@ -82,22 +82,22 @@ fn writing_through_a_link_stays_inside_or_fails() {
         |_: &str| Tar::new().symlink("link", "../../../../outside").file("link/secret", b"x").end();
     refused(relative, "not a directory");
     // The target exists inside the layer, where the link is resolved.
-    let (_scene, folder) = harmless(|outside| {
+    let (_scene, directory) = harmless(|outside| {
         Tar::new()
-            .folder(&outside[1..])
+            .directory(&outside[1..])
             .symlink("link", outside)
             .symlink("up", "../../../../../..")
             .file("link/secret", b"x")
             .file("up/top", b"x")
             .end()
     });
-    assert_eq!(fs::read(folder.join("top")).unwrap(), b"x");
+    assert_eq!(fs::read(directory.join("top")).unwrap(), b"x");
     // A file replaces a symlink at its path, not the symlink's target.
-    let (_scene, folder) = harmless(|outside| {
+    let (_scene, directory) = harmless(|outside| {
         let secret = format!("{outside}/secret");
         Tar::new().symlink("link", &secret).file("link", b"mine").end()
     });
-    assert!(fs::symlink_metadata(folder.join("link")).unwrap().is_file());
+    assert!(fs::symlink_metadata(directory.join("link")).unwrap().is_file());
     // A symlink loop, and an empty target.
     refused(|_| Tar::new().symlink("a", "b").symlink("b", "a").file("a/x", b"").end(), "a/x");
     refused(|_| Tar::new().symlink("a", "").end(), "empty link target");
@@ -105,15 +105,15 @@ fn writing_through_a_link_stays_inside_or_fails() {
 
 #[test]
 fn a_directory_replaces_a_symlink_without_following_it() {
-    let (_scene, folder) = harmless(|outside| {
+    let (_scene, directory) = harmless(|outside| {
         Tar::new()
             .symlink("link", &format!("{outside}/folder"))
             .mode(b'5', "link", 0o777, b"")
             .file("link/file", b"mine")
             .end()
     });
-    assert!(fs::symlink_metadata(folder.join("link")).unwrap().is_dir());
-    assert_eq!(fs::read(folder.join("link/file")).unwrap(), b"mine");
+    assert!(fs::symlink_metadata(directory.join("link")).unwrap().is_dir());
+    assert_eq!(fs::read(directory.join("link/file")).unwrap(), b"mine");
 }
 
 #[test]
@@ -122,21 +122,21 @@ fn hard_links_reach_nothing_outside() {
     refused(|outside| Tar::new().hard_link("a", &format!("{outside}/secret")).end(), missing);
     refused(|_| Tar::new().hard_link("a", "/etc/passwd").end(), missing);
     refused(|outside| Tar::new().symlink("l", outside).hard_link("a", "l/secret").end(), missing);
-    refused(|_| Tar::new().folder("d").hard_link("a", "d").end(), "hard link to a directory");
+    refused(|_| Tar::new().directory("d").hard_link("a", "d").end(), "hard link to a directory");
     refused(|_| Tar::new().hard_link("a", "/").end(), missing);
     // The link replaces its target's parent directory.
-    let (_scene, folder) =
-        harmless(|_| Tar::new().folder("d").file("d/f", b"").hard_link("d", "d/f").end());
-    assert!(folder.join("d").is_file());
-    let (_scene, folder) = harmless(|outside| {
+    let (_scene, directory) =
+        harmless(|_| Tar::new().directory("d").file("d/f", b"").hard_link("d", "d/f").end());
+    assert!(directory.join("d").is_file());
+    let (_scene, directory) = harmless(|outside| {
         let secret = format!("{outside}/secret");
         // A hard link to a symlink does not follow it.
         Tar::new().symlink("link", &secret).hard_link("second", "link").file("second", b"x").end()
     });
-    assert_eq!(fs::read(folder.join("second")).unwrap(), b"x");
-    let (_scene, folder) =
+    assert_eq!(fs::read(directory.join("second")).unwrap(), b"x");
+    let (_scene, directory) =
         harmless(|_| Tar::new().file("a", b"x").hard_link("b", "/a").hard_link("a", "a").end());
-    assert_eq!(fs::metadata(folder.join("b")).unwrap().nlink(), 2);
+    assert_eq!(fs::metadata(directory.join("b")).unwrap().nlink(), 2);
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn whiteouts_with_invalid_names_are_rejected() {
         refused(|_| Tar::new().file(name, b"").end(), "whiteout with an invalid name");
     }
     refused(|_| Tar::new().file("../.wh.outside", b"").end(), "escapes the layer");
-    let (_scene, folder) = harmless(|outside| {
+    let (_scene, directory) = harmless(|outside| {
         Tar::new()
             .symlink("link", "/")
             .file("link/.wh.hidden", b"")
@@ -154,7 +154,7 @@ fn whiteouts_with_invalid_names_are_rejected() {
             .file("/.wh..wh..opq", b"")
             .end()
     });
-    let hidden = fs::symlink_metadata(folder.join("hidden")).unwrap();
+    let hidden = fs::symlink_metadata(directory.join("hidden")).unwrap();
     assert!(hidden.file_type().is_char_device() && hidden.rdev() == 0);
 }
 
@@ -280,13 +280,13 @@ fn every_exceeded_limit_is_reported() {
     let layer = Tar::new().file("a", b"").end();
     refused_archive(&scene, &oci(&image(&vec![layer; 6], gzip), None), "layers in an image");
     let deep = "d/".repeat(21);
-    refused_archive(&scene, &of(Tar::new().folder(&deep).end(), gzip), "deeper than 20");
+    refused_archive(&scene, &of(Tar::new().directory(&deep).end(), gzip), "deeper than 20");
     let long = "n".repeat(300);
     refused_archive(&scene, &of(Tar::new().file(&long, b"").end(), gzip), "more than 255");
     let endless = format!("{}x", "./".repeat(3_000));
     refused_archive(&scene, &of(Tar::new().file(&endless, b"").end(), gzip), "path in bytes");
-    let folders = Tar::new().folder("a").0.repeat(49);
-    assert!(scene.load(&of(Tar(folders).end(), gzip)).is_ok(), "all below the limits");
+    let directories = Tar::new().directory("a").0.repeat(49);
+    assert!(scene.load(&of(Tar(directories).end(), gzip)).is_ok(), "all below the limits");
 }
 
 #[test]
@@ -296,7 +296,7 @@ fn depth_through_symlinks_is_bounded() {
     let mut prefix = String::new();
     for number in 0..8 {
         tar = tar
-            .folder(&format!("{prefix}{step}"))
+            .directory(&format!("{prefix}{step}"))
             .symlink(&format!("link{number}"), &format!("{prefix}{step}"));
         prefix = format!("link{number}/");
     }
@@ -306,14 +306,14 @@ fn depth_through_symlinks_is_bounded() {
 
 #[test]
 fn a_later_entry_replaces_an_earlier_one() {
-    let (_scene, folder) = harmless(|outside| {
+    let (_scene, directory) = harmless(|outside| {
         Tar::new()
             .file("a", b"first")
             .file("a", b"second")
             .file("b", b"file")
-            .folder("b")
+            .directory("b")
             .file("b/inside", b"x")
-            .folder("c/deep/deeper")
+            .directory("c/deep/deeper")
             .symlink("c/link", outside)
             .file("c", b"file again")
             .symlink("d", "a")
@@ -322,11 +322,11 @@ fn a_later_entry_replaces_an_earlier_one() {
             .file("e", b"no device")
             .end()
     });
-    assert_eq!(fs::read(folder.join("a")).unwrap(), b"second");
-    assert_eq!(fs::read(folder.join("b/inside")).unwrap(), b"x");
-    assert_eq!(fs::read(folder.join("c")).unwrap(), b"file again");
-    assert_eq!(fs::read_link(folder.join("d")).unwrap(), PathBuf::from("b"));
-    assert_eq!(fs::read(folder.join("e")).unwrap(), b"no device");
+    assert_eq!(fs::read(directory.join("a")).unwrap(), b"second");
+    assert_eq!(fs::read(directory.join("b/inside")).unwrap(), b"x");
+    assert_eq!(fs::read(directory.join("c")).unwrap(), b"file again");
+    assert_eq!(fs::read_link(directory.join("d")).unwrap(), PathBuf::from("b"));
+    assert_eq!(fs::read(directory.join("e")).unwrap(), b"no device");
 }
 
 #[test]
@@ -392,7 +392,7 @@ fn owners_attributes_and_devices_are_bounded() {
         },
         "bad extended attribute",
     );
-    let (_scene, folder) = harmless(|_| {
+    let (_scene, directory) = harmless(|_| {
         Tar::new()
             .pax(&[
                 ("SCHILY.xattr.trusted.overlay.opaque", b"y"),
@@ -400,19 +400,19 @@ fn owners_attributes_and_devices_are_bounded() {
                 ("SCHILY.xattr.security.selinux", b"label"),
                 ("SCHILY.xattr.user.mine", b"kept"),
             ])
-            .folder("a")
+            .directory("a")
             .device(b'4', "disk", (8, 0))
             .end()
     });
     let mut value = vec![0; 100];
     let attribute =
-        |name: &str, value: &mut [u8]| rustix::fs::lgetxattr(folder.join("a"), name, value);
+        |name: &str, value: &mut [u8]| rustix::fs::lgetxattr(directory.join("a"), name, value);
     assert!(attribute("trusted.overlay.opaque", &mut value).is_err());
     assert!(attribute("trusted.overlay.redirect", &mut value).is_err());
     assert!(attribute("security.selinux", &mut value).is_err());
     assert_eq!(attribute("user.mine", &mut value), Ok(4));
     // Only root can reach the device node.
-    let layers = folder.parent().unwrap();
+    let layers = directory.parent().unwrap();
     assert_eq!(fs::metadata(layers).unwrap().mode() & 0o777, 0o700);
 }
 
@@ -421,7 +421,7 @@ fn corrupt_archives_neither_panic_nor_escape() {
     let scene = Scene::new();
     let before = fingerprint(&scene.outside());
     let layer = Tar::new()
-        .folder("folder")
+        .directory("folder")
         .file("folder/file", b"content")
         .symlink("link", "folder")
         .hard_link("second", "folder/file")
@@ -462,7 +462,7 @@ proptest! {
             let (path, link) = (name(path), name(link));
             tar = match kind {
                 0 | 1 => tar.file(&path, b"evil"),
-                2 => tar.folder(&path),
+                2 => tar.directory(&path),
                 3 | 4 => tar.symlink(&path, &link),
                 5 => tar.hard_link(&path, &link),
                 6 => tar.file(&format!("{path}/.wh.{}", link.rsplit('/').next().unwrap()), b""),
@@ -472,8 +472,8 @@ proptest! {
         let loaded = scene.load(&oci(&image(&[tar.end()], plain), None));
         prop_assert_eq!(fingerprint(&outside) == before, true);
         if loaded.is_err() {
-            for folder in ["blobs/sha256", "layers", "incoming", "unpacking", "trash"] {
-                let count = fs::read_dir(scene.images().join(folder)).unwrap().count();
+            for directory in ["blobs/sha256", "layers", "incoming", "unpacking", "trash"] {
+                let count = fs::read_dir(scene.images().join(directory)).unwrap().count();
                 prop_assert_eq!(count, 0);
             }
         }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bramble_cluster::{Digest, chain};
-use bramble_images::{FileContent, ImageBuilder, Progress, archive_folder};
+use bramble_images::{FileContent, ImageBuilder, Progress, archive_directory};
 use serde_json::json;
 
 use crate::{
@@ -22,7 +22,7 @@ const NAME: &str = "docker.io/library/whoami:1";
 
 fn layers() -> Vec<Vec<u8>> {
     vec![
-        Tar::new().folder("etc/").file("etc/a", b"one").file("whoami", &[7; 100_000]).end(),
+        Tar::new().directory("etc/").file("etc/a", b"one").file("whoami", &[7; 100_000]).end(),
         Tar::new().file("etc/b", b"two").symlink("link", "/etc/a").end(),
         // A repeated layer, as builders produce with empty layers.
         Tar::new().file("etc/b", b"two").symlink("link", "/etc/a").end(),
@@ -96,20 +96,20 @@ async fn a_stream_is_loaded_with_progress_and_its_configuration_read() {
 fn a_directory_can_be_sent_as_an_archive() {
     let scene = Scene::new();
     let parts = image(&layers(), gzip);
-    let folder = tempfile::tempdir().unwrap();
-    fs::create_dir_all(folder.path().join("blobs/sha256")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir_all(directory.path().join("blobs/sha256")).unwrap();
     for (hex, bytes) in &parts.blobs {
-        fs::write(folder.path().join("blobs/sha256").join(hex), bytes).unwrap();
+        fs::write(directory.path().join("blobs/sha256").join(hex), bytes).unwrap();
     }
     let index = json!({"schemaVersion": 2, "manifests": [descriptor(&parts, Some(NAME))]});
-    fs::write(folder.path().join("index.json"), index.to_string()).unwrap();
+    fs::write(directory.path().join("index.json"), index.to_string()).unwrap();
     let load = || {
         let mut archive = Vec::new();
-        archive_folder(folder.path(), &mut archive).unwrap();
+        archive_directory(directory.path(), &mut archive).unwrap();
         scene.load(&archive)
     };
     assert_eq!(load().unwrap()[0].digest, digest(&parts.manifest));
-    fs::remove_file(folder.path().join("index.json")).unwrap();
+    fs::remove_file(directory.path().join("index.json")).unwrap();
     assert!(load().is_err());
 }
 
@@ -187,9 +187,9 @@ async fn images_share_common_layers() {
     assert!(shared.exists(), "the other image needs it");
     assert_eq!(fs::read_dir(scene.images().join("blobs/sha256")).unwrap().count(), two.blobs.len());
     scene.remove("two:2").await;
-    for folder in ["blobs/sha256", "layers", "incoming", "unpacking", "trash", "partial"] {
-        let count = fs::read_dir(scene.images().join(folder)).unwrap().count();
-        assert_eq!(count, 0, "{folder}");
+    for directory in ["blobs/sha256", "layers", "incoming", "unpacking", "trash", "partial"] {
+        let count = fs::read_dir(scene.images().join(directory)).unwrap().count();
+        assert_eq!(count, 0, "{directory}");
     }
 }
 
@@ -260,8 +260,8 @@ fn a_crash_half_way_leaves_nothing_behind() {
     }
     scene.reopen();
     assert_eq!(scene.store.list(), [image]);
-    for folder in ["incoming", "unpacking", "trash"] {
-        assert_eq!(fs::read_dir(images.join(folder)).unwrap().count(), 0, "{folder}");
+    for directory in ["incoming", "unpacking", "trash"] {
+        assert_eq!(fs::read_dir(images.join(directory)).unwrap().count(), 0, "{directory}");
     }
     assert!(!scene.layer(orphan).exists());
     assert!(!images.join("blobs/sha256").join(orphan.hex()).exists());

@@ -67,14 +67,14 @@ pub(crate) struct Registry {
 impl Registry {
     /// Serves a stored image under the tag `1`.
     pub(crate) async fn start(
-        folder: &std::path::Path,
+        directory: &std::path::Path,
         image: &StoredImage,
         faults: &[Fault],
         cuts: &[u64],
     ) -> Arc<Self> {
         let listener = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let read = |digest: &Digest| {
-            let bytes = fs::read(folder.join("blobs/sha256").join(digest.hex())).unwrap();
+            let bytes = fs::read(directory.join("blobs/sha256").join(digest.hex())).unwrap();
             (*digest, Bytes::from(bytes))
         };
         let blobs: BTreeMap<_, _> = image.blobs.keys().map(read).collect();

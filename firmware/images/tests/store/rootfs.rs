@@ -14,8 +14,8 @@ use crate::{
     scene::Scene,
 };
 
-fn names(folder: &Path) -> Vec<String> {
-    let mut names: Vec<_> = fs::read_dir(folder)
+fn names(directory: &Path) -> Vec<String> {
+    let mut names: Vec<_> = fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned())
         .collect();
@@ -23,9 +23,9 @@ fn names(folder: &Path) -> Vec<String> {
     names
 }
 
-fn mounts_under(folder: &Path) -> usize {
+fn mounts_under(directory: &Path) -> usize {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
-    mounts.lines().filter(|line| line.contains(&*folder.to_string_lossy())).count()
+    mounts.lines().filter(|line| line.contains(&*directory.to_string_lossy())).count()
 }
 
 #[tokio::test]
@@ -36,14 +36,14 @@ async fn whiteouts_hide_only_their_targets() {
             .file("kept", b"1")
             .file("gone", b"1")
             .file("replaced", b"1")
-            .folder("folder")
+            .directory("folder")
             .file("folder/old", b"1")
-            .folder("whole")
+            .directory("whole")
             .file("whole/a/b", b"1")
-            .folder("opaque")
+            .directory("opaque")
             .file("opaque/old", b"1")
             .file("became-folder", b"1")
-            .folder("became-file/x")
+            .directory("became-file/x")
             .file("twice/x", b"1")
             .end(),
         Tar::new()
@@ -55,7 +55,7 @@ async fn whiteouts_hide_only_their_targets() {
             // The opaque marker may follow entries of its own layer.
             .file("opaque/new", b"2")
             .file("opaque/.wh..wh..opq", b"")
-            .folder("became-folder")
+            .directory("became-folder")
             .file("became-folder/y", b"2")
             .file("became-file", b"2")
             // Deleted and recreated, so only the new content is visible.
@@ -175,8 +175,8 @@ async fn containers_share_layers_and_nothing_else() {
     assert_eq!(scene.store.containers(), ["one"]);
     scene.store.unmount("one").await.unwrap();
     scene.store.unmount("one").await.unwrap();
-    for folder in ["layers", "containers", "blobs/sha256", "trash"] {
-        assert!(names(&scene.images().join(folder)).is_empty(), "{folder}");
+    for directory in ["layers", "containers", "blobs/sha256", "trash"] {
+        assert!(names(&scene.images().join(directory)).is_empty(), "{directory}");
     }
     assert_eq!(mounts_under(&scene.images()), 0);
 }
@@ -195,9 +195,9 @@ async fn the_layer_count_is_not_limited_by_mount_option_length() {
 
 #[test]
 fn both_mount_apis_give_the_same_result() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // Paths too long for fsconfig are passed as descriptors.
-    for base in [folder.path().join("short"), folder.path().join("long-".repeat(50)).join("er")] {
+    for base in [directory.path().join("short"), directory.path().join("long-".repeat(50)).join("er")] {
         let layers: Vec<PathBuf> = (0..130).map(|number| base.join(number.to_string())).collect();
         for (number, layer) in layers.iter().enumerate() {
             fs::create_dir_all(layer).unwrap();

@@ -12,7 +12,7 @@ use bramble_images::{ImageStore, ImageStoreOptions, Limits, LoadError, StoredIma
 
 /// A store, and beside it a directory that nothing may touch.
 pub(crate) struct Scene {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     pub(crate) store: ImageStore,
 }
 
@@ -29,23 +29,23 @@ impl Scene {
             rustix::process::geteuid().is_root(),
             "owners, devices and mounts need root: run these tests as root"
         );
-        let folder = tempfile::tempdir().expect("a directory");
-        let outside = folder.path().join("outside");
+        let directory = tempfile::tempdir().expect("a directory");
+        let outside = directory.path().join("outside");
         fs::create_dir_all(outside.join("folder")).expect("the outside directory is created");
         fs::write(outside.join("secret"), "secret").expect("the outside file is written");
         fs::write(outside.join("folder/file"), "file").expect("the outside file is written");
-        let store = open(&folder.path().join("images"), limits);
-        Self { folder, store }
+        let store = open(&directory.path().join("images"), limits);
+        Self { directory, store }
     }
 
     /// The directory that nothing may touch.
     pub(crate) fn outside(&self) -> PathBuf {
-        self.folder.path().join("outside")
+        self.directory.path().join("outside")
     }
 
     /// The store's directory.
     pub(crate) fn images(&self) -> PathBuf {
-        self.folder.path().join("images")
+        self.directory.path().join("images")
     }
 
     /// Opens the store again, as another process would.
@@ -70,7 +70,7 @@ impl Scene {
 
     /// A fingerprint of the store and its surroundings, which a failed load must not change.
     pub(crate) fn fingerprint(&self) -> Fingerprint {
-        fingerprint(self.folder.path())
+        fingerprint(self.directory.path())
     }
 }
 
@@ -85,17 +85,17 @@ impl Drop for Scene {
     }
 }
 
-pub(crate) fn open(folder: &Path, limits: Limits) -> ImageStore {
-    let options = ImageStoreOptions { limits, ..ImageStoreOptions::new(folder) };
+pub(crate) fn open(directory: &Path, limits: Limits) -> ImageStore {
+    let options = ImageStoreOptions { limits, ..ImageStoreOptions::new(directory) };
     ImageStore::open(options).expect("the store opens")
 }
 
 /// A tree's fingerprint, ignoring the mtimes of the store's working directories.
-pub(crate) fn fingerprint(folder: &Path) -> Fingerprint {
+pub(crate) fn fingerprint(directory: &Path) -> Fingerprint {
     let mut found = Fingerprint::new();
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).expect("a directory") {
+    let mut directories = vec![directory.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(&directory).expect("a directory") {
             let path = entry.expect("an entry").path();
             let metadata = fs::symlink_metadata(&path).expect("an entry");
             let content = if metadata.is_file() {
@@ -112,7 +112,7 @@ pub(crate) fn fingerprint(folder: &Path) -> Fingerprint {
             let size = if metadata.is_dir() { 0 } else { metadata.size() };
             let (mode, owner, group) = (metadata.mode(), metadata.uid(), metadata.gid());
             if metadata.is_dir() {
-                folders.push(path.clone());
+                directories.push(path.clone());
             }
             found.insert(path, (mode, owner, group, size, seconds, nanoseconds, content));
         }

@@ -14,7 +14,7 @@ use tokio::{sync::watch, time::timeout};
 
 use super::{
     Consensus, END_TIMEOUT, StartError, era,
-    folder::{self, Opened},
+    directory::{self, Opened},
     snapshot::{Head, Image},
     space::Space,
     state_machine::{LastInstant, StateMachine},
@@ -77,7 +77,7 @@ impl Consensus {
         let failed = |error: io::Error| StartError::Restore { reason: error.to_string() };
         let (directory, node, key) = self.inner.disk();
         let mut opened =
-            bramble_threads::blocking(move || folder::open(&directory, node, &key)).await?;
+            bramble_threads::blocking(move || directory::open(&directory, node, &key)).await?;
         let Image { head, mut state } = self.replay(&mut opened).await.map_err(failed)?;
         if state.cluster().is_none() || (opened.is_filling && state.node(node).is_none()) {
             return Ok(false);
@@ -94,8 +94,8 @@ impl Consensus {
         let voters = VoterSets { sets: vec![BTreeSet::from([node])], learners: BTreeSet::new() };
         let image =
             Image { head: Head { applied, voters_since: applied, voters, at: head.at }, state };
-        let directory = self.inner.folder.clone();
-        bramble_threads::blocking(move || folder::restart(&directory, opened, &image)).await?;
+        let directory = self.inner.directory.clone();
+        bramble_threads::blocking(move || directory::restart(&directory, opened, &image)).await?;
         Ok(true)
     }
 
@@ -105,7 +105,7 @@ impl Consensus {
         let after = |position: Option<Position>| position.map_or(0, |it| it.index + 1);
         let range =
             after(image.as_ref().and_then(|it| it.head.applied))..after(opened.log.ends().1);
-        let space = Arc::new(Space::new(self.inner.folder.clone()));
+        let space = Arc::new(Space::new(self.inner.directory.clone()));
         let (snapshots, unpublished) = (Arc::clone(&opened.snapshots), watch::Sender::default());
         let mut machine =
             StateMachine::new(snapshots, space, image, unpublished, LastInstant::default())?;

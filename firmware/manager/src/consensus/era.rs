@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use super::{
     Consensus, Running,
-    folder::SUCCESSOR_FILE,
+    directory::SUCCESSOR_FILE,
     local_view::Event,
     log::Log,
     snapshot::Image,
@@ -64,7 +64,7 @@ impl Consensus {
 
     /// Restores the successor after a restart, and returns whether there is one.
     pub(crate) fn load_successor(&self) -> bool {
-        let text = fs::read_to_string(self.inner.folder.join(SUCCESSOR_FILE));
+        let text = fs::read_to_string(self.inner.directory.join(SUCCESSOR_FILE));
         let successor = text.ok().and_then(|text| text.parse().ok());
         self.inner.successor.send_replace(successor);
         successor.is_some()
@@ -80,7 +80,7 @@ impl Consensus {
             }
             return false;
         }
-        let path = self.inner.folder.join(SUCCESSOR_FILE);
+        let path = self.inner.directory.join(SUCCESSOR_FILE);
         if let Err(error) = bramble_durable::write(&path, peer.to_string().as_bytes()) {
             // Keeping the log would leave two leaders, which is worse.
             tracing::error!(%error, "failed to record the successor of this manager");

@@ -23,14 +23,14 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use self::reader::{OldContent, OldLog};
 use super::{
     error::StartError,
-    folder::{self, FILLING_FILE, LOG_FOLDER, SNAPSHOT_FOLDER},
+    directory::{self, FILLING_FILE, LOG_DIRECTORY, SNAPSHOT_DIRECTORY},
     log::{
         LogError,
         record::{self, Body, Change, Summary},
         segment::Segment,
     },
     propose::PROPOSAL_BYTES,
-    snapshot::{Head, Image, SnapshotFolder},
+    snapshot::{Head, Image, SnapshotDirectory},
     types::{Content, ImportedState, Item, Position},
 };
 
@@ -73,11 +73,11 @@ fn run_in_steps(
     after_step: &mut dyn FnMut(),
 ) -> Result<(), StartError> {
     let staging = directory.with_extension(STAGING);
-    folder::remove(&staging)?;
+    directory::remove(&staging)?;
     let Some(converted) = read(directory, node)? else { return Ok(()) };
     write(&staging, converted, key, after_step)?;
-    if folder::is_there(&directory.join(FILLING_FILE))? {
-        folder::begin_filling(&staging)?;
+    if directory::is_there(&directory.join(FILLING_FILE))? {
+        directory::begin_filling(&staging)?;
         after_step();
     }
     renameat_with(CWD, &staging, CWD, directory, RenameFlags::EXCHANGE)
@@ -88,16 +88,16 @@ fn run_in_steps(
         after_step();
     }
     // The old files are not kept: they hold the CA's private key unencrypted.
-    folder::remove(&staging)?;
+    directory::remove(&staging)?;
     after_step();
     tracing::info!("imported the cluster state from storage format 1");
     Ok(())
 }
 
 fn read(directory: &Path, node: NodeId) -> Result<Option<Converted>, StartError> {
-    let Some(log) = reader::log(&directory.join(LOG_FOLDER), node)? else { return Ok(None) };
+    let Some(log) = reader::log(&directory.join(LOG_DIRECTORY), node)? else { return Ok(None) };
     let (head, state) = match log.summary.last {
-        Some(_) => reader::snapshot(&directory.join(SNAPSHOT_FOLDER))?,
+        Some(_) => reader::snapshot(&directory.join(SNAPSHOT_DIRECTORY))?,
         // A demoted manager keeps only its vote. A snapshot beside it is a leftover.
         None => Default::default(),
     };
@@ -105,7 +105,7 @@ fn read(directory: &Path, node: NodeId) -> Result<Option<Converted>, StartError>
 }
 
 fn convert(log: &OldLog, mut machine: Machine) -> Result<Converted, StartError> {
-    if !folder::fit(log.summary.purged, log.summary.last, machine.head.applied) {
+    if !directory::fit(log.summary.purged, log.summary.last, machine.head.applied) {
         return Err(StartError::Inconsistent);
     }
     let mut entries = log.entries.range(machine.next_index()..).map(|(_, entry)| entry).peekable();
@@ -175,13 +175,13 @@ fn write(
     key: &DiskKey,
     after_step: &mut dyn FnMut(),
 ) -> Result<(), StartError> {
-    let (log, snapshots) = (directory.join(LOG_FOLDER), directory.join(SNAPSHOT_FOLDER));
+    let (log, snapshots) = (directory.join(LOG_DIRECTORY), directory.join(SNAPSHOT_DIRECTORY));
     for path in [&log, &snapshots] {
         bramble_durable::create_dir_all(path).map_err(failed("create", path))?;
         after_step();
     }
     if snapshot.head.applied.is_some() {
-        SnapshotFolder::open(&snapshots, key)?.0.save(&snapshot)?;
+        SnapshotDirectory::open(&snapshots, key)?.0.save(&snapshot)?;
         after_step();
     }
     let body = |change: Change| {

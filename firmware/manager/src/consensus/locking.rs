@@ -12,7 +12,7 @@ use bramble_peering::{DiskKey, LogSecret};
 use bramble_threads::spawn_blocking;
 
 use super::{
-    Consensus, END_TIMEOUT, StartError, folder,
+    Consensus, END_TIMEOUT, StartError, directory,
     lock_file::{self, Integrity},
 };
 
@@ -72,7 +72,7 @@ impl Consensus {
                 Integrity::Verified | Integrity::Unknown => UnlockError::WrongKey,
             })?;
             if locked.integrity != Integrity::Verified
-                && let Err(error) = lock_file::write(&self.inner.folder, &locked.bytes)
+                && let Err(error) = lock_file::write(&self.inner.directory, &locked.bytes)
             {
                 tracing::warn!(%error, "failed to add a checksum to the autolock file");
             }
@@ -90,7 +90,7 @@ impl Consensus {
         match (lock, wanted) {
             _ if self.has_lock(wanted) => Ok(()),
             (Some((secret, _)), Some(key)) => {
-                lock_file::write(&self.inner.folder, &secret.lock(key))?;
+                lock_file::write(&self.inner.directory, &secret.lock(key))?;
                 self.set_seal(Some((secret, key.clone())));
                 Ok(())
             }
@@ -140,11 +140,11 @@ impl Consensus {
 
     /// Re-encrypts the log and snapshot, which must be closed.
     async fn write_sealed(&self, lock: Option<(LogSecret, UnlockKey)>) -> Result<(), StartError> {
-        let (before, folder) = (self.seal(), self.inner.folder.clone());
+        let (before, directory) = (self.seal(), self.inner.directory.clone());
         let after = Seal { lock, ..before.clone() };
         let file = after.lock.as_ref().map(|(secret, key)| secret.lock(key));
         let keys = (before.key(), after.key());
-        let written = spawn_blocking(move || folder::reencrypt(&folder, &keys, file.as_deref()));
+        let written = spawn_blocking(move || directory::reencrypt(&directory, &keys, file.as_deref()));
         written.await.map_err(|error| StartError::Restore { reason: error.to_string() })??;
         self.set_seal(after.lock);
         Ok(())

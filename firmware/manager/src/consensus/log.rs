@@ -137,19 +137,19 @@ pub(crate) struct Log {
 
 impl Log {
     /// Opens or creates the log in a directory, truncating a torn tail.
-    pub(crate) fn open(folder: &Path, node: NodeId, key: &DiskKey) -> Result<Self, LogError> {
-        let (contents, segment) = load(folder, node, key)?;
+    pub(crate) fn open(directory: &Path, node: NodeId, key: &DiskKey) -> Result<Self, LogError> {
+        let (contents, segment) = load(directory, node, key)?;
         let (jobs, queue) = mpsc::channel(JOBS);
         let contents = Arc::new(Mutex::new(contents));
         let latency = Latency::default();
         let writer =
-            Writer::new(folder.to_owned(), segment, Arc::clone(&contents), latency.clone());
+            Writer::new(directory.to_owned(), segment, Arc::clone(&contents), latency.clone());
         let thread = std::thread::Builder::new()
             .name("raft-log".to_owned())
             .spawn(move || writer.run(queue))
             .map_err(|source| LogError::File {
                 action: "start the writer for",
-                path: folder.to_owned(),
+                path: directory.to_owned(),
                 source,
             })?;
         Ok(Self { contents, jobs, writer: Some(thread), key: key.clone(), latency })
@@ -157,28 +157,28 @@ impl Log {
 
     /// Empties a closed log but keeps the vote, because voting twice in a term violates Raft's
     /// safety.
-    pub(crate) fn forget_items(folder: &Path, node: NodeId, key: &DiskKey) -> Result<(), LogError> {
-        let (contents, segment) = load(folder, node, key)?;
+    pub(crate) fn forget_items(directory: &Path, node: NodeId, key: &DiskKey) -> Result<(), LogError> {
+        let (contents, segment) = load(directory, node, key)?;
         let summary = Summary {
             owner: node,
             era: contents.summary.era + 1,
             vote: contents.summary.vote,
             ..Summary::default()
         };
-        Segment::create(folder, segment.number + 1, opening(&summary), key)?;
-        for number in segment::list(folder)?.into_iter().filter(|it| *it <= segment.number) {
-            Segment::remove(folder, number)?;
+        Segment::create(directory, segment.number + 1, opening(&summary), key)?;
+        for number in segment::list(directory)?.into_iter().filter(|it| *it <= segment.number) {
+            Segment::remove(directory, number)?;
         }
-        reserve::remove(folder)
+        reserve::remove(directory)
     }
 
     /// Whether the directory holds any entries, as opposed to only a vote.
     pub(crate) fn holds_items(
-        folder: &Path,
+        directory: &Path,
         node: NodeId,
         key: &DiskKey,
     ) -> Result<bool, LogError> {
-        Ok(load(folder, node, key)?.0.summary.last.is_some())
+        Ok(load(directory, node, key)?.0.summary.last.is_some())
     }
 
     /// Whether the log holds at most a vote.
@@ -339,27 +339,27 @@ impl Drop for Log {
 }
 
 /// Replays all segments. Returns their contents and the segment to append to.
-fn load(folder: &Path, node: NodeId, key: &DiskKey) -> Result<(Contents, Segment), LogError> {
-    fs::create_dir_all(folder).map_err(|source| LogError::File {
+fn load(directory: &Path, node: NodeId, key: &DiskKey) -> Result<(Contents, Segment), LogError> {
+    fs::create_dir_all(directory).map_err(|source| LogError::File {
         action: "create",
-        path: folder.to_owned(),
+        path: directory.to_owned(),
         source,
     })?;
-    if let Some(above) = folder.parent() {
-        segment::sync_folder(above)?;
+    if let Some(above) = directory.parent() {
+        segment::sync_directory(above)?;
     }
-    let numbers = segment::list(folder)?;
+    let numbers = segment::list(directory)?;
     let Some(newest) = numbers.last().copied() else {
         let summary = Summary { owner: node, ..Summary::default() };
-        let segment = Segment::create(folder, 1, opening(&summary), key)?;
+        let segment = Segment::create(directory, 1, opening(&summary), key)?;
         return Ok((Contents::new(summary, &segment), segment));
     };
     let mut contents: Option<Contents> = None;
     let mut last_segment = None;
     let mut obsolete = Vec::new();
     for number in numbers {
-        let scan = Segment::open(folder, number, key)?;
-        let path = segment::path(folder, number);
+        let scan = Segment::open(directory, number, key)?;
+        let path = segment::path(directory, number);
         if scan.torn_bytes > 0 {
             if number != newest {
                 return Err(LogError::Discontinuous { path });
@@ -380,19 +380,19 @@ fn load(folder: &Path, node: NodeId, key: &DiskKey) -> Result<(Contents, Segment
         contents = Some(replayed);
         last_segment = Some(scan.segment);
     }
-    let path = segment::path(folder, newest);
+    let path = segment::path(directory, newest);
     let (Some(contents), Some(last_segment)) = (contents, last_segment) else {
         return Err(LogError::Discontinuous { path });
     };
     let owner = contents.summary.owner;
     if owner != node {
-        return Err(LogError::Foreign { path: folder.to_owned(), owner, node });
+        return Err(LogError::Foreign { path: directory.to_owned(), owner, node });
     }
     if !contents.is_whole() {
         return Err(LogError::Discontinuous { path });
     }
     for number in obsolete {
-        Segment::remove(folder, number)?;
+        Segment::remove(directory, number)?;
     }
     Ok((contents, last_segment))
 }

@@ -25,7 +25,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::consensus::{
-    Consensus, Running, folder,
+    Consensus, Running, directory,
     heartbeat::{self, Handled},
     local_view::Event,
     outdated,
@@ -150,8 +150,8 @@ impl Consensus {
         if !*may_begin || self.running().is_some() {
             return Reply::Refused("Raft is starting or stopping".to_owned());
         }
-        let (folder, node, key) = self.inner.disk();
-        match bramble_threads::spawn_blocking(move || folder::holds_log(&folder, node, &key)).await
+        let (directory, node, key) = self.inner.disk();
+        match bramble_threads::spawn_blocking(move || directory::holds_log(&directory, node, &key)).await
         {
             Ok(Ok(false)) => Reply::LogLost,
             Ok(Ok(true)) => Reply::Refused("the peer's Raft log is closed".to_owned()),

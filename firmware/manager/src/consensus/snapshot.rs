@@ -161,22 +161,22 @@ impl SnapshotFile {
 
 /// The snapshot of a node, on its disk.
 #[derive(Debug)]
-pub(crate) struct SnapshotFolder {
-    folder: PathBuf,
+pub(crate) struct SnapshotDirectory {
+    directory: PathBuf,
     key: DiskKey,
     current: Mutex<Option<(Head, SnapshotFile)>>,
     /// Held during a save. `current` is not, because the consensus runtime reads it.
     saving: Mutex<()>,
 }
 
-impl SnapshotFolder {
+impl SnapshotDirectory {
     /// Opens the directory, removes unfinished files and reads the snapshot, if any.
     pub(crate) fn open(
-        folder: &Path,
+        directory: &Path,
         key: &DiskKey,
     ) -> Result<(Self, Option<Image>), SnapshotError> {
         let made = |current| Self {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             key: key.clone(),
             current: Mutex::new(current),
             saving: Mutex::new(()),
@@ -185,14 +185,14 @@ impl SnapshotFolder {
             let path = path.to_owned();
             move |source| SnapshotError::File { action, path, source }
         };
-        fs::create_dir_all(folder).map_err(failed("create", folder))?;
-        for found in fs::read_dir(folder).map_err(failed("list", folder))? {
-            let path = found.map_err(failed("list", folder))?.path();
+        fs::create_dir_all(directory).map_err(failed("create", directory))?;
+        for found in fs::read_dir(directory).map_err(failed("list", directory))? {
+            let path = found.map_err(failed("list", directory))?.path();
             if path.file_name().is_some_and(|name| name != NAME) && path.is_file() {
                 fs::remove_file(&path).map_err(failed("remove", &path))?;
             }
         }
-        let path = folder.join(NAME);
+        let path = directory.join(NAME);
         let file = match File::open(&path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -214,7 +214,7 @@ impl SnapshotFolder {
     /// Durably saves `image` as the snapshot, unless the current one is at least as new.
     pub(crate) fn save(&self, image: &Image) -> Result<(Head, SnapshotFile), SnapshotError> {
         let bytes = self.key.seal(KIND, &encode(image)?);
-        let path = self.folder.join(NAME);
+        let path = self.directory.join(NAME);
         let failed = |action| {
             let path = path.clone();
             move |source| SnapshotError::File { action, path, source }
@@ -247,7 +247,7 @@ pub(crate) fn reencrypt(
     to: &Path,
     (old, new): (&DiskKey, &DiskKey),
 ) -> Result<(), SnapshotError> {
-    let (snapshots, _) = SnapshotFolder::open(from, old)?;
+    let (snapshots, _) = SnapshotDirectory::open(from, old)?;
     let Some((_, file)) = snapshots.current() else { return Ok(()) };
     let (bytes, path) = (new.seal(KIND, &file.bytes()?), to.join(NAME));
     bramble_durable::write(&path, &bytes).map_err(|source| SnapshotError::File {

@@ -19,13 +19,13 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// The cached free space of a directory's file system.
 #[derive(Debug)]
 pub(crate) struct Space {
-    folder: PathBuf,
+    directory: PathBuf,
     known: Mutex<Option<(Instant, u64)>>,
 }
 
 impl Space {
-    pub(crate) fn new(folder: PathBuf) -> Self {
-        Self { folder, known: Mutex::new(None) }
+    pub(crate) fn new(directory: PathBuf) -> Self {
+        Self { directory, known: Mutex::new(None) }
     }
 
     /// Whether at least `bytes` are free.
@@ -43,12 +43,12 @@ impl Space {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         match *known {
             Some((at, free)) if at.elapsed() < ASK_AGAIN => free,
-            _ => known.insert((Instant::now(), free(&self.folder))).1,
+            _ => known.insert((Instant::now(), free(&self.directory))).1,
         }
     }
 }
 
 /// Free bytes on the directory's file system. Assumed unlimited if the query fails.
-pub(crate) fn free(folder: &Path) -> u64 {
-    rustix::fs::statvfs(folder).map_or(u64::MAX, |it| it.f_bavail.saturating_mul(it.f_frsize))
+pub(crate) fn free(directory: &Path) -> u64 {
+    rustix::fs::statvfs(directory).map_or(u64::MAX, |it| it.f_bavail.saturating_mul(it.f_frsize))
 }

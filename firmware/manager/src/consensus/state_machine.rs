@@ -17,7 +17,7 @@ use openraft::{
 use tokio::sync::watch;
 
 use crate::consensus::{
-    snapshot::{Head, Image, SnapshotError, SnapshotFile, SnapshotFolder},
+    snapshot::{Head, Image, SnapshotError, SnapshotFile, SnapshotDirectory},
     space::{FOLLOWERS_ROOM, Space},
     types::{AppliedMembership, CommittedLeaderId, LogId, Payload, SnapshotMeta, Types, Voter},
 };
@@ -45,14 +45,14 @@ pub(crate) struct StateMachine {
     at: Timestamp,
     last_instant: LastInstant,
     published: watch::Sender<Arc<ClusterState>>,
-    snapshots: Arc<SnapshotFolder>,
+    snapshots: Arc<SnapshotDirectory>,
     space: Arc<Space>,
 }
 
 impl StateMachine {
     /// Begins with the snapshot, if there is one.
     pub(crate) fn new(
-        snapshots: Arc<SnapshotFolder>,
+        snapshots: Arc<SnapshotDirectory>,
         space: Arc<Space>,
         image: Option<Image>,
         published: watch::Sender<Arc<ClusterState>>,
@@ -212,7 +212,7 @@ impl RaftStateMachine<Types> for StateMachine {
 #[derive(Debug)]
 pub(crate) struct SnapshotBuilder {
     image: Image,
-    snapshots: Arc<SnapshotFolder>,
+    snapshots: Arc<SnapshotDirectory>,
 }
 
 impl RaftSnapshotBuilder<Types> for SnapshotBuilder {

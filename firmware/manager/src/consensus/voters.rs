@@ -33,7 +33,7 @@ use tokio::time::{Instant, timeout};
 use crate::{
     Leadership,
     consensus::{
-        Consensus, END_TIMEOUT, Events, Inner, Running, StartError, close, folder,
+        Consensus, END_TIMEOUT, Events, Inner, Running, StartError, close, directory,
         link::Lane,
         local_view::Event,
         types::{RaftVote, Position, Types, Voter},
@@ -259,9 +259,9 @@ impl Consensus {
     fn end_filling(&self, running: &Running, filling: &mut Option<Filling>) {
         *filling = None;
         // The open log keeps the node from retiring, and from being filled again, before this ends.
-        let (directory, log) = (self.inner.folder.clone(), Arc::clone(&running.log));
+        let (directory, log) = (self.inner.directory.clone(), Arc::clone(&running.log));
         drop(bramble_threads::spawn_blocking(move || {
-            if let Err(error) = folder::end_filling(&directory) {
+            if let Err(error) = directory::end_filling(&directory) {
                 tracing::debug!(%error, "the Raft log will be treated as incomplete at the next start");
             }
             drop(log);
@@ -312,9 +312,9 @@ impl Consensus {
                 Err(error) => Err(error),
             };
         }
-        let (folder, node, key) = self.inner.disk();
+        let (directory, node, key) = self.inner.disk();
         let forgotten =
-            bramble_threads::spawn_blocking(move || folder::forget_log(&folder, node, &key));
+            bramble_threads::spawn_blocking(move || directory::forget_log(&directory, node, &key));
         forgotten.await.map_err(|error| StartError::Restore { reason: error.to_string() })??;
         self.inner.view.forget();
         self.inner.state.send_replace(Arc::default());

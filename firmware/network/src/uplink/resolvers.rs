@@ -69,12 +69,12 @@ mod tests {
 
     #[test]
     fn the_file_is_replaced_atomically() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let path = folder.path().join("resolv.conf");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("resolv.conf");
         write(&path, &["192.0.2.1".parse().expect("an address")], None).expect("it is written");
         write(&path, &[], None).expect("it is written again");
         let text = std::fs::read_to_string(&path).expect("it is there");
         assert!(!text.contains("nameserver"), "no resolvers remain");
-        assert_eq!(std::fs::read_dir(folder.path()).expect("a directory").count(), 1);
+        assert_eq!(std::fs::read_dir(directory.path()).expect("a directory").count(), 1);
     }
 }

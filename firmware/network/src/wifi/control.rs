@@ -150,8 +150,8 @@ mod tests {
 
     #[tokio::test]
     async fn events_between_replies_are_recorded() {
-        let folder = tempfile::tempdir().unwrap();
-        let (server, client) = (folder.path().join("wlan0"), folder.path().join("client"));
+        let directory = tempfile::tempdir().unwrap();
+        let (server, client) = (directory.path().join("wlan0"), directory.path().join("client"));
         let wrong_key = "<3>CTRL-EVENT-SSID-TEMP-DISABLED id=0 ssid=\"home\" reason=WRONG_KEY";
         let rejected = "<3>CTRL-EVENT-ASSOC-REJECT status_code=17";
         let script: [(&str, &[&str]); 6] = [

@@ -192,8 +192,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_supplicant_is_adopted_unless_its_settings_differ() {
-        let folder = tempfile::tempdir().unwrap();
-        let (program, directory) = (folder.path().join("program"), folder.path().join("run"));
+        let dir = tempfile::tempdir().unwrap();
+        let (program, directory) = (dir.path().join("program"), dir.path().join("run"));
         fs::write(&program, SCRIPT).unwrap();
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
         let paths = Paths { program, directory };

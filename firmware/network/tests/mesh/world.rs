@@ -45,7 +45,7 @@ pub(crate) struct Placed {
 }
 
 pub(crate) struct World {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     segment: Segment,
     boards: Vec<(oneshot::Sender<()>, JoinHandle<()>)>,
     map: watch::Sender<Arc<NetworkMap>>,
@@ -105,21 +105,21 @@ pub(crate) fn virtual_address(network: NetworkId) -> IpAddr {
 impl World {
     /// Nodes 1 to `boards`, and their tasks. Service 1 is published on TCP and UDP port 8080.
     pub(crate) async fn new(boards: u8, tasks: &[Placed]) -> Self {
-        let folder = tempfile::tempdir().expect("a directory");
-        let segment = Segment::new(&folder.path().join("net"), LAN);
+        let directory = tempfile::tempdir().expect("a directory");
+        let segment = Segment::new(&directory.path().join("net"), LAN);
         segment.create().await.expect("creating network namespaces requires root");
         for number in (1..=boards).chain([CLIENT]) {
             segment.attach(number).await.expect("the node is attached to the switch");
             let address = format!("{}/64", lan6(number));
             let mut command = std::process::Command::new("ip");
             command.args(["address", "add", &address, "dev", "eth0", "nodad"]);
-            let namespace = folder.path().join("net").join(number.to_string());
+            let namespace = directory.path().join("net").join(number.to_string());
             let added = namespace::spawn_path(&namespace, command).expect("ip starts").wait();
             assert!(added.expect("the command exits").success(), "the kernel has IPv6");
         }
         let (map, silent) = (watch::Sender::new(Arc::default()), watch::Sender::default());
         let problem = watch::Sender::default();
-        let mut world = Self { folder, segment, boards: Vec::new(), map, silent, problem };
+        let mut world = Self { directory, segment, boards: Vec::new(), map, silent, problem };
         world.set_tasks(boards, tasks);
         for board in 1..=boards {
             let own = tasks.iter().filter(|task| task.board == board).copied().collect();
@@ -161,8 +161,8 @@ impl World {
 
     fn start(&mut self, board: u8, tasks: Vec<Placed>) {
         let namespace = self.board(board);
-        let folder = self.folder.path().join(format!("containers-{board}"));
-        let links = ContainerLinks::new(folder.clone());
+        let directory = self.directory.path().join(format!("containers-{board}"));
+        let links = ContainerLinks::new(directory.clone());
         let problem = self.problem.clone();
         let (map, silent) = (self.map.subscribe(), self.silent.subscribe());
         let (stop, stopped) = oneshot::channel();
@@ -196,7 +196,7 @@ impl World {
                     never = shared => match never {},
                     _ = stopped => {}
                 }
-                clean(&folder).await.expect("cleanup succeeds");
+                clean(&directory).await.expect("cleanup succeeds");
             });
         });
         is_ready.recv().expect("the node starts");
@@ -220,13 +220,13 @@ impl World {
 
     /// The network namespace of a node, or of the client.
     pub(crate) fn board(&self, number: u8) -> PathBuf {
-        self.folder.path().join("net").join(number.to_string())
+        self.directory.path().join("net").join(number.to_string())
     }
 
     /// The network namespace of a task's container.
     pub(crate) fn task(&self, task: &Placed) -> PathBuf {
-        let folder = self.folder.path().join(format!("containers-{}", task.board));
-        folder.join(container(task.number).to_string())
+        let directory = self.directory.path().join(format!("containers-{}", task.board));
+        directory.join(container(task.number).to_string())
     }
 
     /// A node's LAN address.
@@ -240,7 +240,7 @@ impl World {
         for (index, (stop, thread)) in self.boards.into_iter().enumerate() {
             drop(stop);
             thread.join().expect("the node stops");
-            let namespace = self.folder.path().join("net").join((index + 1).to_string());
+            let namespace = self.directory.path().join("net").join((index + 1).to_string());
             for (program, arguments) in [
                 ("ip", ["-o", "link"].as_slice()),
                 ("ip", &["-o", "addr"]),

@@ -51,29 +51,29 @@ pub(crate) fn in_namespace(
 
 /// A segment and the directory it lives in.
 pub(crate) struct Network {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     pub(crate) segment: Segment,
 }
 
 impl Network {
     /// A segment with two nodes: 1 runs the uplink and 2 the servers.
     pub(crate) async fn new(network: Ipv4Addr) -> Self {
-        let folder = tempfile::tempdir().expect("a directory");
-        let segment = Segment::new(&folder.path().join("net"), network);
+        let directory = tempfile::tempdir().expect("a directory");
+        let segment = Segment::new(&directory.path().join("net"), network);
         segment.create().await.expect("creating network namespaces requires root");
         segment.attach(1).await.expect("the node is attached to the switch");
         segment.attach(2).await.expect("the node is attached to the switch");
-        Self { folder, segment }
+        Self { directory, segment }
     }
 
     /// The namespace of a node.
     pub(crate) fn namespace(&self, number: u8) -> PathBuf {
-        self.folder.path().join("net").join(number.to_string())
+        self.directory.path().join("net").join(number.to_string())
     }
 
     /// The path of node 1's `resolv.conf`.
     pub(crate) fn resolv_conf(&self) -> PathBuf {
-        self.folder.path().join("resolv.conf")
+        self.directory.path().join("resolv.conf")
     }
 
     /// The settings for node 1, which uses DHCP.

@@ -267,7 +267,7 @@ pub(super) fn is_same(written: &str, name: &str) -> bool {
 /// A service may mount its own target, which must not be backed up into itself.
 fn is_own_target(service: &Service, source: &DataSource<'_>) -> bool {
     match service.spec.labels.get(BACKUP_TARGET_LABEL).and_then(|text| BackupTarget::parse(text)) {
-        Some(BackupTarget::Folder(name) | BackupTarget::Volume { node: None, name, .. }) => {
+        Some(BackupTarget::Directory(name) | BackupTarget::Volume { node: None, name, .. }) => {
             is_same(&name, &source.name)
         }
         _ => false,

@@ -91,7 +91,7 @@ pub fn warnings(offsite: &Offsite, zones: &str, now: Timestamp) -> Vec<String> {
 
 /// Off-site backups are timed and retried like those of a single volume.
 fn rule(Offsite { settings, .. }: &Offsite, zones: &str) -> Option<BackupRule> {
-    let target = BackupTarget::Folder(settings.repository.public_address());
+    let target = BackupTarget::Directory(settings.repository.public_address());
     let schedule = settings.parse_schedule(zones).ok()?;
     Some(BackupRule { schedule, target, keep: settings.keep as usize })
 }

@@ -31,7 +31,7 @@ impl Target {
             None => labelled_target(service_rules(state, holder).get(source)?),
         };
         Some(match configured? {
-            BackupTarget::Folder(name) => Self { node: Some(holder), name },
+            BackupTarget::Directory(name) => Self { node: Some(holder), name },
             BackupTarget::Volume { node: None, name, .. } => {
                 let local = state.volumes().local(&name, holder);
                 Self { node: local.is_none_or(|it| !it.copy.is_shared).then_some(holder), name }

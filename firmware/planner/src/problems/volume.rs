@@ -80,7 +80,7 @@ fn find_backups(state: &ClusterState, volume: &Volume) -> Option<Remedy> {
     let is_reachable = target_of(state, volume).is_some_and(|target| match target {
         BackupTarget::Volume { node: Some(_), .. } => backup_node(state, volume).is_some_and(is_up),
         _ if is_up(volume.node) => true,
-        BackupTarget::Folder(_) => false,
+        BackupTarget::Directory(_) => false,
         _ => node.is_none_or(|node| {
             let exposed = About::Unprotected(name.clone());
             !is_beside(state, node, &target) && !warning::has_reported(node, &exposed)

@@ -46,12 +46,12 @@ async fn a_missing_image_is_fetched_from_upstream_and_cached() {
         assert_eq!(far.board(1).send("POST", "/images/load", archive(name)).await.status, 200);
     }
     let (address, serving) = serve(far.router(1)).await;
-    let folder = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("a directory");
     // A dead proxy makes Docker Hub itself unreachable.
     let proxies = Proxies::new("http://127.0.0.1:1", "", "").expect("an address");
     let registries = RegistryOptions { mirrors: vec![address], proxies, ..Default::default() };
     let registries = Registries::new(registries);
-    let options = ImageStoreOptions { registries, ..ImageStoreOptions::new(folder.path()) };
+    let options = ImageStoreOptions { registries, ..ImageStoreOptions::new(directory.path()) };
     let images = ImageStore::open(options).expect("a store");
     let world = World::with_routes(1, &[crate::routes]);
     world.add_board(1, FakeBoard { images: Some(images), ..FakeBoard::new(1) });

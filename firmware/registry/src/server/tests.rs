@@ -29,8 +29,8 @@ async fn plain_http_is_accepted_only_from_the_node_itself() {
         .expect("it speaks TLS")
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(ServerCertificate::default()));
-    let folder = tempfile::tempdir().expect("a directory");
-    let clock = Clock::load(folder.path(), Timestamp::default()).expect("a clock");
+    let directory = tempfile::tempdir().expect("a directory");
+    let clock = Clock::load(directory.path(), Timestamp::default()).expect("a clock");
     let config = Arc::new(config);
     let mut served = Vec::new();
     for is_trusted in [true, false] {

@@ -50,7 +50,7 @@ impl Backups {
     /// The medium of a target on this node.
     pub async fn target_medium(&self, target: &BackupTarget) -> Medium {
         match &self.resolved(target).await {
-            BackupTarget::Folder(path) => self.path_medium(path.into()).await,
+            BackupTarget::Directory(path) => self.path_medium(path.into()).await,
             BackupTarget::Volume { name, .. } => self.volume_medium(name).await,
         }
     }

@@ -175,7 +175,7 @@ fn deposit(moment: &Moment, source: &Source, kind: BackupKind, target: &BackupTa
 fn contains(source: &Source, target: &BackupTarget) -> bool {
     match target {
         BackupTarget::Volume { name, .. } => *name == source.name,
-        BackupTarget::Folder(path) => {
+        BackupTarget::Directory(path) => {
             source.directory.as_ref().is_some_and(|own| Path::new(path).starts_with(own))
         }
     }

@@ -35,8 +35,8 @@ impl BackupState {
     /// Whether a volume of this node holds backups. A disk or share is not mounted to find out.
     pub async fn is_stored_in(&self, volume: &Volume, search: Search) -> io::Result<bool> {
         let directory = |location: &String| match BackupTarget::parse(location)? {
-            BackupTarget::Volume { name, folder, .. } if name == volume.name => {
-                Some(volume.path.join(folder))
+            BackupTarget::Volume { name, directory: dir, .. } if name == volume.name => {
+                Some(volume.path.join(dir))
             }
             _ => None,
         };

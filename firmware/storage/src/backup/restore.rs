@@ -168,10 +168,10 @@ impl StagedVolume {
         let (locations, mut inside) = (self.backups.state.saved().repositories.clone(), Vec::new());
         for target in locations.iter().filter_map(|location| BackupTarget::parse(location)) {
             inside.extend(match self.backups.resolved(&target).await {
-                BackupTarget::Volume { name, folder, .. } => {
-                    (name == self.part.name).then(|| folder.into())
+                BackupTarget::Volume { name, directory, .. } => {
+                    (name == self.part.name).then(|| directory.into())
                 }
-                BackupTarget::Folder(path) => self.directory.as_ref().and_then(|directory| {
+                BackupTarget::Directory(path) => self.directory.as_ref().and_then(|directory| {
                     Some(
                         self.backups.bind_directory(&path).strip_prefix(directory).ok()?.to_owned(),
                     )

@@ -114,12 +114,12 @@ impl Backups {
         target: &BackupTarget,
         may_create: bool,
     ) -> Result<Repository> {
-        let (name, folder) = match self.resolved(target).await {
-            BackupTarget::Folder(path) => {
+        let (name, directory) = match self.resolved(target).await {
+            BackupTarget::Directory(path) => {
                 let layout = self.engine.supervisor().layout().clone();
                 return on_thread(move || open_directory(&layout, &path, may_create)).await;
             }
-            BackupTarget::Volume { name, folder, .. } => (name, Path::new("/").join(folder)),
+            BackupTarget::Volume { name, directory, .. } => (name, Path::new("/").join(directory)),
         };
         if self.engine.volumes().find(&name).await.is_none() {
             if !may_create {
@@ -131,7 +131,7 @@ impl Backups {
         let visit = visit.map_err(cannot(format!("open {shown}")))?;
         on_thread(move || {
             let opened =
-                if may_create { visit.folder(&folder) } else { visit.open_folder(&folder) };
+                if may_create { visit.directory(&directory) } else { visit.open_directory(&directory) };
             Ok(Repository::new(opened.map_err(|error| not_opened(&shown, error))?, Some(visit)))
         })
         .await
@@ -139,11 +139,11 @@ impl Backups {
 
     /// A target that names a disk or share, and no volume, is a directory on it.
     pub(super) async fn resolved(&self, target: &BackupTarget) -> BackupTarget {
-        if let BackupTarget::Volume { name, folder, .. } = target
+        if let BackupTarget::Volume { name, directory, .. } = target
             && let Some(disk) = self.engine.supervisor().layout().known_disks().get(name)
             && self.engine.volumes().find(name).await.is_none()
         {
-            return BackupTarget::Folder(format!("{}/{folder}", disk.path));
+            return BackupTarget::Directory(format!("{}/{directory}", disk.path));
         }
         target.clone()
     }

@@ -102,7 +102,7 @@ impl Backups {
 
     async fn can_be_mounted(&self, target: &BackupTarget) -> bool {
         match self.resolved(target).await {
-            BackupTarget::Folder(_) => true,
+            BackupTarget::Directory(_) => true,
             BackupTarget::Volume { name, .. } => !self.options(&name).await.is_empty(),
         }
     }
@@ -124,7 +124,7 @@ impl Backups {
 
 /// Whether a directory is meant to be on a disk or share that is not mounted. Blocks.
 fn awaits_mount(layout: &Layout, target: &BackupTarget) -> bool {
-    let BackupTarget::Folder(path) = target else { return false };
+    let BackupTarget::Directory(path) = target else { return false };
     if let Some(on_disk) = DiskPath::of(layout, Path::new(path)) {
         return on_disk.outage.is_some();
     }

@@ -12,7 +12,7 @@ use crate::dice::fresh_seed;
 /// Starts an update to a version with this command.
 fn update(cluster: &Cluster, command: &str, monitor: &str) {
     let (file, service) =
-        (cluster.segment.folder().join("app.yml"), service("data:/data", command));
+        (cluster.segment.directory().join("app.yml"), service("data:/data", command));
     let compose = format!(
         "services:\n  db:\n{service}    restart: always\nvolumes: {{data: {REPLICATED}}}\n"
     );

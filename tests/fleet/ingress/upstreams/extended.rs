@@ -98,7 +98,7 @@ fn reused_connections_follow_scaling_an_update_and_a_lost_node() {
 #[test]
 fn an_offline_cluster_starts_with_the_former_default_image() {
     let project = Project::new(1);
-    let (archive, name) = (project.lab.folder().join("caddy.tar"), caddy_image::NAME);
+    let (archive, name) = (project.lab.directory().join("caddy.tar"), caddy_image::NAME);
     caddy_image::write(&archive);
     project.run(&format!("docker load -i {} && docker tag {name} caddy:2", archive.display()));
     project.run("docker service create -d -l bramble.ingress=web.local:80 busybox");

@@ -94,7 +94,7 @@ fn refused_metadata_is_a_warning_and_a_missing_path_is_an_error() {
     project.lab.wait_until_whole();
     project.run(&format!("{SERVICE} busybox"));
     // tmpfs holds larger attributes than ext4.
-    let inner = format!("{}/1/data/volumes/files/data/inner", project.lab.folder().display());
+    let inner = format!("{}/1/data/volumes/files/data/inner", project.lab.directory().display());
     let on_node = format!("nsenter --mount --target {}", project.lab.supervisor(1));
     project.run(&format!("mkdir {inner} && {on_node} mount -t tmpfs none {inner}"));
     rest.back_up(&format!("bramble offsite enable {ADDRESS} {OPTIONS}"), |step| {

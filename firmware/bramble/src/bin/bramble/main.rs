@@ -64,9 +64,9 @@ impl Server {
 
 fn main() -> ExitCode {
     #[cfg(feature = "manual")]
-    if let Some(folder) = std::env::var_os(manual::FOLDER) {
+    if let Some(directory) = std::env::var_os(manual::DIRECTORY) {
         let line = <CommandLine as clap::CommandFactory>::command();
-        return bramble_client::exit_code(manual::write(line, folder.as_ref()));
+        return bramble_client::exit_code(manual::write(line, directory.as_ref()));
     }
     bramble::play_part().unwrap_or_else(|| {
         bramble_client::exit_code(

@@ -7,14 +7,14 @@ use clap::Command;
 use clap_complete::{Shell, generate_to};
 
 /// The environment variable that sets the output directory.
-pub(super) const FOLDER: &str = "BRAMBLE_MANUAL";
+pub(super) const DIRECTORY: &str = "BRAMBLE_MANUAL";
 
-pub(super) fn write(line: Command, folder: &Path) -> Result<()> {
+pub(super) fn write(line: Command, directory: &Path) -> Result<()> {
     // The `help` subcommands need no man pages.
     let mut line = line.disable_help_subcommand(true);
-    let cannot = || format!("cannot write the manual to {}", folder.display());
+    let cannot = || format!("cannot write the manual to {}", directory.display());
     for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
-        generate_to(shell, &mut line, "bramble", folder).with_context(cannot)?;
+        generate_to(shell, &mut line, "bramble", directory).with_context(cannot)?;
     }
-    clap_mangen::generate_to(line, folder).with_context(cannot)
+    clap_mangen::generate_to(line, directory).with_context(cannot)
 }

@@ -4,8 +4,8 @@ use super::*;
 
 /// A host with a system disk `sda` (root on LVM on LUKS), a USB drive `sdb` and a card reader.
 fn machine() -> (tempfile::TempDir, Disks) {
-    let folder = tempfile::tempdir().expect("a directory");
-    let sys = folder.path();
+    let directory = tempfile::tempdir().expect("a directory");
+    let sys = directory.path();
     let put = |path: &str, text: &str| {
         let path = sys.join(path);
         fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
@@ -48,12 +48,12 @@ fn machine() -> (tempfile::TempDir, Disks) {
         31 22 8:17 / /media/my\\040card rw - vfat /dev/sdb1 rw\n";
     let swaps = vec!["/dev/sdb2".into()];
     let disks = Disks { sys: sys.to_owned(), mounts: mounts(mountinfo), swaps };
-    (folder, disks)
+    (directory, disks)
 }
 
 #[test]
 fn the_system_disk_is_detected_through_stacked_devices() {
-    let (_folder, disks) = machine();
+    let (_directory, disks) = machine();
     let disk = disks.disk("sda");
     assert!(!disk.is_removable);
     let uses: Vec<_> = disk.uses.iter().map(String::as_str).collect();
@@ -69,7 +69,7 @@ fn the_system_disk_is_detected_through_stacked_devices() {
 
 #[test]
 fn candidates_are_removable_and_not_empty() {
-    let (_folder, disks) = machine();
+    let (_directory, disks) = machine();
     let candidates = disks.candidates();
     let names: Vec<_> = candidates.iter().map(|disk| disk.name.as_str()).collect();
     assert_eq!(names, ["mmcblk0", "sdb"]);

@@ -80,15 +80,15 @@ fn small_mounted_swap_and_read_only_disks_are_refused() {
 
     let mounted = Loop::new(40 << 20, &[]);
     run(Command::new("mkfs.fat").args(["-F", "32"]).arg(&mounted.path));
-    let folder = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("a directory");
     let facts = look(&mounted.path).expect("it is free");
     // Use ext4, because not every test host can mount FAT.
     run(Command::new("mkfs.ext4").arg("-q").arg("-F").arg(&mounted.path));
-    run(Command::new("mount").arg(&mounted.path).arg(folder.path()));
+    run(Command::new("mount").arg(&mounted.path).arg(directory.path()));
     let refused = look(&mounted.path);
     let opened = Image::open(image.path()).expect("an image");
     let raced = write(opened, &mounted.path, &facts, |_| {});
-    run(Command::new("umount").arg(folder.path()));
+    run(Command::new("umount").arg(directory.path()));
     let error = refused.expect_err("it is mounted").to_string();
     assert!(error.contains("is mounted at"), "{error}");
     assert!(matches!(raced, Err(WriteError::Open { .. })), "{raced:?}");

@@ -23,11 +23,11 @@ fn run(command: &mut Command) -> Result<()> {
 }
 
 /// A card image with one partition, as the image builder makes it, but smaller.
-fn image(folder: &Path) -> Result<PathBuf> {
+fn image(directory: &Path) -> Result<PathBuf> {
     const START: u64 = 8_192 * 512;
     const LENGTH: u64 = 34 << 20;
     let (volume, image, toml) =
-        (folder.join("p1"), folder.join("card.img"), folder.join("template"));
+        (directory.join("p1"), directory.join("card.img"), directory.join("template"));
     File::create(&volume)?.set_len(LENGTH)?;
     let mut text = TEMPLATE.as_bytes().to_vec();
     text.resize(16 << 10, b'\n');
@@ -48,12 +48,12 @@ fn image(folder: &Path) -> Result<PathBuf> {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_copy_is_made_only_of_an_image_that_a_trusted_key_signed() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let (image, copy) = (image(folder.path())?, folder.path().join("copy.img"));
+    let directory = tempfile::tempdir()?;
+    let (image, copy) = (image(directory.path())?, directory.path().join("copy.img"));
     let copy_name = copy.to_str().context("a name")?;
     for (name, is_signer) in [("theirs.pub", true), ("others.pub", false)] {
         let pair = minisign::KeyPair::generate_unencrypted_keypair()?;
-        let key = folder.path().join(name);
+        let key = directory.path().join(name);
         fs::write(&key, pair.pk.to_box()?.into_string())?;
         if is_signer {
             let signed = minisign::sign(None, &pair.sk, File::open(&image)?, None, None)?;
@@ -79,11 +79,11 @@ fn config(image: &Path) -> Result<(Config, String)> {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn an_image_is_changed_in_place_with_its_checksum() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let image = image(folder.path())?;
+    let directory = tempfile::tempdir()?;
+    let image = image(directory.path())?;
     checksum::renew(&image)?;
     let before = fs::metadata(&image)?.len();
-    let (key, wifi) = (folder.path().join("key"), folder.path().join("wifi"));
+    let (key, wifi) = (directory.path().join("key"), directory.path().join("wifi"));
     fs::write(&key, format!("{}\n", "ab".repeat(32)))?;
     fs::write(&wifi, "very secret\n")?;
     let key = format!("@{}", key.display());
@@ -130,8 +130,8 @@ fn an_image_is_changed_in_place_with_its_checksum() -> Result<()> {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn an_invalid_value_changes_nothing() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let image = image(folder.path())?;
+    let directory = tempfile::tempdir()?;
+    let image = image(directory.path())?;
     let before = fs::read(&image)?;
     for words in [
         ["--hostname", "pi 1"],
@@ -153,9 +153,9 @@ fn an_invalid_value_changes_nothing() -> Result<()> {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_copy_is_changed_and_the_image_is_not() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let image = image(folder.path())?;
-    let (before, out) = (fs::read(&image)?, folder.path().join("out.img"));
+    let directory = tempfile::tempdir()?;
+    let image = image(directory.path())?;
+    let (before, out) = (fs::read(&image)?, directory.path().join("out.img"));
     let words = ["--key", "new", "--out", out.to_str().context("a name")?];
     card(&image, &words)?;
     assert!(fs::read(&image)? == before);
@@ -168,15 +168,15 @@ fn a_copy_is_changed_and_the_image_is_not() -> Result<()> {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_compressed_image_requires_an_output_path() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let image = image(folder.path())?;
-    let compressed = folder.path().join("card.img.zst");
+    let directory = tempfile::tempdir()?;
+    let image = image(directory.path())?;
+    let compressed = directory.path().join("card.img.zst");
     let level = ruzstd::encoding::CompressionLevel::Fastest;
     let bytes = ruzstd::encoding::compress_to_vec(&*fs::read(&image)?, level);
     fs::write(&compressed, bytes)?;
     let error = card(&compressed, &["--hostname", "pi-1"]).expect_err("it is compressed");
     assert!(error.to_string().contains("--out"), "{error}");
-    let out = folder.path().join("out.img");
+    let out = directory.path().join("out.img");
     card(&compressed, &["--hostname", "pi-1", "--out", out.to_str().context("a name")?])?;
     assert_eq!(config(&out)?.0.board.hostname.as_deref(), Some("pi-1"));
     assert_eq!(fs::metadata(&out)?.len(), fs::metadata(&image)?.len());
@@ -185,8 +185,8 @@ fn a_compressed_image_requires_an_output_path() -> Result<()> {
 
 #[test]
 fn a_standalone_settings_file_is_edited() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let file = folder.path().join("BRAMBLE.TOML");
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("BRAMBLE.TOML");
     fs::write(&file, "garbage\n")?;
     let error = card(&file, &["--hostname", "pi-1"]).expect_err("it is garbage");
     assert!(format!("{error:#}").contains("--reset"), "{error:#}");

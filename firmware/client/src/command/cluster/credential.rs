@@ -99,15 +99,15 @@ async fn issue(
     path: &str,
     request: &(impl serde::Serialize + Sync),
     name: &str,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<()> {
-    let is_new = prepare(folder)?;
+    let is_new = prepare(directory)?;
     let asked = client.post(path, &Query::new(), request).await;
     if asked.is_err() && is_new {
         // Do not leave an empty directory behind.
-        let _ = fs::remove_dir(folder);
+        let _ = fs::remove_dir(directory);
     }
-    write(folder, &asked?).with_context(|| {
+    write(directory, &asked?).with_context(|| {
         format!(
             "the credential was issued but not saved: revoke it with `bramble cluster credential rm \
              {name}`"
@@ -115,41 +115,41 @@ async fn issue(
     })
 }
 
-async fn add(client: &Client, wanted: &NewCredential, folder: &Path) -> Result<()> {
-    issue(client, PATH, wanted, &wanted.name, folder).await?;
+async fn add(client: &Client, wanted: &NewCredential, directory: &Path) -> Result<()> {
+    issue(client, PATH, wanted, &wanted.name, directory).await?;
     let node: NodeReport = client.get("/bramble/board", &Query::new()).await.unwrap_or_default();
     let address = Some(node.address.as_str()).filter(|address| !address.is_empty());
-    print(&instructions(wanted, folder, address.unwrap_or("bramble.local")))
+    print(&instructions(wanted, directory, address.unwrap_or("bramble.local")))
 }
 
 /// Creates the directory if needed and returns whether it is new. Never overwrites files.
-fn prepare(folder: &Path) -> Result<bool> {
+fn prepare(directory: &Path) -> Result<bool> {
     let names = Bundle::default().files().map(|(name, _)| name);
-    if let Some(file) = names.iter().map(|name| folder.join(name)).find(|file| file.exists()) {
+    if let Some(file) = names.iter().map(|name| directory.join(name)).find(|file| file.exists()) {
         bail!("{} already exists: choose another directory", file.display());
     }
-    if folder.is_dir() {
+    if directory.is_dir() {
         return Ok(false);
     }
-    make(folder)?;
+    make(directory)?;
     Ok(true)
 }
 
 /// Creates a directory with mode 0700.
-fn make(folder: &Path) -> Result<()> {
+fn make(directory: &Path) -> Result<()> {
     #[cfg_attr(not(unix), expect(unused_mut, reason = "only Unix has modes"))]
     let mut builder = DirBuilder::new();
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.create(folder).with_context(|| format!("cannot create {}", folder.display()))
+    builder.create(directory).with_context(|| format!("cannot create {}", directory.display()))
 }
 
-fn write(folder: &Path, bundle: &Bundle) -> Result<()> {
-    if !folder.join(REGISTRY).is_dir() {
-        make(&folder.join(REGISTRY))?;
+fn write(directory: &Path, bundle: &Bundle) -> Result<()> {
+    if !directory.join(REGISTRY).is_dir() {
+        make(&directory.join(REGISTRY))?;
     }
     for (name, text) in bundle.files() {
-        let path = folder.join(name);
+        let path = directory.join(name);
         let mut options = OpenOptions::new();
         options.write(true).create_new(true);
         #[cfg(unix)]
@@ -161,30 +161,30 @@ fn write(folder: &Path, bundle: &Bundle) -> Result<()> {
 }
 
 /// The next steps for the user.
-fn instructions(wanted: &NewCredential, folder: &Path, address: &str) -> String {
+fn instructions(wanted: &NewCredential, directory: &Path, address: &str) -> String {
     let NewCredential { name, is_read_only, days } = wanted;
     let may = if *is_read_only { "read-only access" } else { "full access" };
-    let folder = folder.display();
+    let directory = directory.display();
     let host = if address.contains(':') { format!("[{address}]") } else { address.to_owned() };
     let connection = set_variables(&[
         ("DOCKER_HOST", &format!("tcp://{host}:2376")),
         ("DOCKER_TLS_VERIFY", "1"),
-        ("DOCKER_CERT_PATH", &folder.to_string()),
+        ("DOCKER_CERT_PATH", &directory.to_string()),
     ]);
     let builder = set_variables(&[("DOCKER_BUILDKIT", "0")]);
     format!(
-        "The credentials in {folder} grant {may} to the cluster for {days} days.\n\nOn this \
+        "The credentials in {directory} grant {may} to the cluster for {days} days.\n\nOn this \
          computer, or on another one with a copy of that directory (adjust the paths):\n\n    \
          docker context create {name} --docker \
-         \"host=tcp://{host}:2376,ca={folder}/ca.pem,cert={folder}/cert.pem,key={folder}/key.pem\"\n    \
+         \"host=tcp://{host}:2376,ca={directory}/ca.pem,cert={directory}/cert.pem,key={directory}/key.pem\"\n    \
          docker context use {name}\n    docker node ls\n\nWithout a context:\n\n    \
          {connection}\n\nIn \
          both cases, to make `docker build` and `docker compose build` store images in the \
          cluster:\n\n    {builder}\n\nTo push \
          and pull images as {host}:5000/NAME (7500 if a service uses port 5000) with this \
-         computer's Docker daemon:\n\n    sudo cp -r {folder}/{REGISTRY} \
-         /etc/docker/certs.d/{host}:5000\n\nskopeo takes --cert-dir {folder}/{REGISTRY}. Clients \
-         without a certificate can log in with any username and the password in {folder}/token.\n"
+         computer's Docker daemon:\n\n    sudo cp -r {directory}/{REGISTRY} \
+         /etc/docker/certs.d/{host}:5000\n\nskopeo takes --cert-dir {directory}/{REGISTRY}. Clients \
+         without a certificate can log in with any username and the password in {directory}/token.\n"
     )
 }
 
@@ -233,17 +233,17 @@ mod tests {
     fn the_directory_is_private_and_nothing_in_it_is_overwritten() -> Result<()> {
         use std::os::unix::fs::PermissionsExt;
         let parent = tempfile::tempdir()?;
-        let folder = parent.path().join("laptop");
-        assert!(prepare(&folder)?);
-        assert!(!prepare(&folder)?, "an empty directory is reused");
+        let directory = parent.path().join("laptop");
+        assert!(prepare(&directory)?);
+        assert!(!prepare(&directory)?, "an empty directory is reused");
         let part = |text: &str| text.to_owned();
         let (ca, certificate, key, token) = (part("a"), part("c"), part("k"), part("t"));
         let bundle = Bundle { ca, certificate, key, token };
-        write(&folder, &bundle)?;
+        write(&directory, &bundle)?;
         let mode = |path: &Path| fs::metadata(path).map(|it| it.permissions().mode() & 0o777);
-        assert_eq!((mode(&folder)?, mode(&folder.join("key.pem"))?), (0o700, 0o600));
-        assert_eq!(fs::read_to_string(folder.join("cert.pem"))?, "c");
-        assert!(prepare(&folder).is_err() && write(&folder, &bundle).is_err());
+        assert_eq!((mode(&directory)?, mode(&directory.join("key.pem"))?), (0o700, 0o600));
+        assert_eq!(fs::read_to_string(directory.join("cert.pem"))?, "c");
+        assert!(prepare(&directory).is_err() && write(&directory, &bundle).is_err());
         Ok(())
     }
 

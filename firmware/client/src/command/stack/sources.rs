@@ -109,15 +109,15 @@ impl Sources {
         }
         // Relative paths start at the first file.
         let is_input = files.iter().any(|file| file.as_os_str() == "-");
-        let folder = files[0].parent().filter(|_| !is_input).unwrap_or(&here).to_owned();
+        let directory = files[0].parent().filter(|_| !is_input).unwrap_or(&here).to_owned();
         // The `.env` that named files in another directory applies too.
-        if self.files.is_empty() && env_files.is_empty() && folder != here {
+        if self.files.is_empty() && env_files.is_empty() && directory != here {
             env_files.extend(
-                [&folder, &here].map(|it| it.join(".env")).into_iter().filter(|it| it.is_file()),
+                [&directory, &here].map(|it| it.join(".env")).into_iter().filter(|it| it.is_file()),
             );
         }
         let (name, profiles) = (name.to_owned(), self.profiles.clone());
-        Ok(Request { files, folder, name, environment, env_files, profiles, keeps_paths: false })
+        Ok(Request { files, directory, name, environment, env_files, profiles, keeps_paths: false })
     }
 }
 
@@ -184,8 +184,8 @@ mod tests {
 
     #[test]
     fn all_stack_sources_are_watched() -> Result<()> {
-        let folder = tempfile::tempdir()?;
-        let file = |name: &str, text: &str| fs::write(folder.path().join(name), text);
+        let directory = tempfile::tempdir()?;
+        let file = |name: &str, text: &str| fs::write(directory.path().join(name), text);
         file(
             "compose.yaml",
             "include: [db.yaml]\nservices: {web: {image: a, secrets: [key]}}\nsecrets: {key: {file: key.txt}}\n",
@@ -194,7 +194,7 @@ mod tests {
         file("db.env", "A=1\n")?;
         file("key.txt", "geheim")?;
         let sources = Sources {
-            files: vec![folder.path().to_owned()],
+            files: vec![directory.path().to_owned()],
             profiles: Vec::new(),
             env_files: Vec::new(),
         };

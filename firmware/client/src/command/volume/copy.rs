@@ -98,19 +98,19 @@ impl Copy {
                 save(download(client, &source, None).await?, &file).await
             }
             (End::Volume { .. }, End::Local(path)) => {
-                let (folder, name) = local::target(&path, source.is_content())?;
-                local::unpack(download(client, &source, name.as_deref()).await?, &folder).await
+                let (directory, name) = local::target(&path, source.is_content())?;
+                local::unpack(download(client, &source, name.as_deref()).await?, &directory).await
             }
             (_, End::Volume { node, volume, path }) => {
                 let place = Place::find_or_new(client, &volume, node.as_deref()).await?;
-                let (folder, name) =
+                let (directory, name) =
                     into_volume(client, &place, &path, source.is_content()).await?;
                 let owners = match &source {
                     _ if self.archive => "archive",
                     End::Local(file) if file != Path::new("-") => "inherit",
                     _ => "keep",
                 };
-                let query = place.query().with("path", folder).with("owners", owners);
+                let query = place.query().with("path", directory).with("owners", owners);
                 let to = place.path("/archive");
                 let response = if let End::Local(file) = &source
                     && file == Path::new("-")
@@ -174,8 +174,8 @@ async fn into_volume(
     if is_directory || is_content || path.ends_with('/') {
         return Ok((path.to_owned(), None));
     }
-    let (folder, name) = path.rsplit_once('/').context("the path must be absolute")?;
-    Ok((format!("{folder}/"), Some(name.to_owned())))
+    let (directory, name) = path.rsplit_once('/').context("the path must be absolute")?;
+    Ok((format!("{directory}/"), Some(name.to_owned())))
 }
 
 #[cfg(test)]

@@ -24,8 +24,8 @@ fn the_filter_is_enforced_on_each_access() {
     // kmsg is writable but not readable.
     let rule = json!({ "allow": true, "type": "c", "major": 1, "minor": 11, "access": "w" });
     attach_at(&cgroup, &[Rule::read(&serde_json::from_value(rule).unwrap()).unwrap()]).unwrap();
-    let folder = tempfile::tempdir_in("/dev").unwrap();
-    let node = folder.path().join("kmsg");
+    let directory = tempfile::tempdir_in("/dev").unwrap();
+    let node = directory.path().join("kmsg");
     let line = format!(
         "echo $$ > {cgroup}/cgroup.procs && mknod {node} c 1 11 && echo made && \
          head -c1 /dev/zero | wc -c && echo > /dev/null && echo null; \

@@ -12,13 +12,13 @@ fn on_trial() -> Ledger {
 
 #[test]
 fn the_ledger_round_trips_and_a_corrupt_one_is_empty() {
-    let folder = tempfile::tempdir().unwrap();
-    assert_eq!(Ledger::read(folder.path()), Ledger::default());
+    let directory = tempfile::tempdir().unwrap();
+    assert_eq!(Ledger::read(directory.path()), Ledger::default());
     let ledger = on_trial();
-    ledger.write(folder.path()).unwrap();
-    assert_eq!(Ledger::read(folder.path()), ledger);
-    fs::write(folder.path().join(NAME), b"{\"counter\":").unwrap();
-    assert_eq!(Ledger::read(folder.path()), Ledger::default());
+    ledger.write(directory.path()).unwrap();
+    assert_eq!(Ledger::read(directory.path()), ledger);
+    fs::write(directory.path().join(NAME), b"{\"counter\":").unwrap();
+    assert_eq!(Ledger::read(directory.path()), Ledger::default());
 }
 
 #[test]

@@ -14,7 +14,7 @@ use bramble_cluster::{Entry, NodeId, format1};
 use serde::Deserialize;
 
 use crate::consensus::{
-    folder,
+    directory,
     log::{
         LogError,
         record::{self, HEAD_BYTES, Summary},
@@ -65,7 +65,7 @@ enum ContentHeader {
 
 /// Reads the log, or returns `None` if there is none in format 1.
 pub(super) fn log(directory: &Path, node: NodeId) -> Result<Option<OldLog>, LogError> {
-    let numbers = if folder::is_there(directory)? { segment::list(directory)? } else { Vec::new() };
+    let numbers = if directory::is_there(directory)? { segment::list(directory)? } else { Vec::new() };
     let Some(&first) = numbers.first() else { return Ok(None) };
     let start = read(&segment::path(directory, first), OPENING_BYTES)?;
     let Some((summary, _)) = opening(&start, first) else { return Ok(None) };

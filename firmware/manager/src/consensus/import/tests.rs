@@ -31,11 +31,11 @@ impl Manager {
     }
 
     fn old_log(&self) -> OldLog {
-        reader::log(&self.directory.join(LOG_FOLDER), self.node).unwrap().unwrap()
+        reader::log(&self.directory.join(LOG_DIRECTORY), self.node).unwrap().unwrap()
     }
 
     fn segment(&self, number: u64) -> PathBuf {
-        segment::path(&self.directory.join(LOG_FOLDER), number)
+        segment::path(&self.directory.join(LOG_DIRECTORY), number)
     }
 
     /// Appends a format 1 frame.
@@ -56,10 +56,10 @@ impl Manager {
     }
 
     /// Starts on a directory as the daemon does, and checks that it then holds `expected`.
-    async fn assert_starts_with(&self, directory: &Path, expected: &Converted) -> folder::Opened {
+    async fn assert_starts_with(&self, directory: &Path, expected: &Converted) -> directory::Opened {
         run(directory, self.node, &self.key).unwrap();
         assert!(!directory.with_extension(STAGING).exists());
-        let opened = folder::open(directory, self.node, &self.key).unwrap();
+        let opened = directory::open(directory, self.node, &self.key).unwrap();
         assert_eq!(opened.log.vote(), expected.summary.vote);
         assert_eq!(opened.image.as_ref(), Some(&expected.snapshot));
         assert_eq!(opened.log.read(0..u64::MAX, usize::MAX).await.unwrap(), expected.uncommitted);
@@ -111,7 +111,7 @@ fn final_state(converted: &Converted) -> ClusterState {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn replaying_the_log_gives_the_snapshot_that_the_old_release_wrote() {
     let manager = Manager::unpack(1);
-    let (head, state) = reader::snapshot(&manager.directory.join(SNAPSHOT_FOLDER)).unwrap();
+    let (head, state) = reader::snapshot(&manager.directory.join(SNAPSHOT_DIRECTORY)).unwrap();
     let mut machine = Machine::default();
     for (_, (position, content)) in manager.old_log().entries.range(..=head.applied.unwrap().index)
     {
@@ -225,7 +225,7 @@ fn a_demoted_manager_keeps_only_its_vote() {
     let emptied = Summary { era: old.era + 1, purged: None, last: None, ..old };
     manager.append(2, &[Change::Opened(emptied)]);
     run(&manager.directory, manager.node, &manager.key).unwrap();
-    let opened = folder::open(&manager.directory, manager.node, &manager.key).unwrap();
+    let opened = directory::open(&manager.directory, manager.node, &manager.key).unwrap();
     assert!(opened.log.is_empty() && opened.image.is_none());
     assert_eq!(opened.log.vote(), Some(old.vote.unwrap()));
 }

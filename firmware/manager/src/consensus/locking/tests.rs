@@ -9,10 +9,10 @@ use super::*;
 use crate::consensus::ConsensusConfig;
 
 /// Starts a node without reachable peers.
-async fn start(folder: &std::path::Path) -> Consensus {
+async fn start(directory: &std::path::Path) -> Consensus {
     let config = ConsensusConfig {
         node: NodeId::from_random(1),
-        folder: folder.join("consensus"),
+        directory: directory.join("consensus"),
         key: DiskKey::derive(b"a board's"),
         dial: Arc::new(|_| Box::pin(async { Err(std::io::ErrorKind::NotFound.into()) })),
         trusts: Arc::new(|_| true),
@@ -51,8 +51,8 @@ async fn is_bootstrapped(consensus: &Consensus) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_locked_log_waits_for_its_key_and_loses_nothing() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let consensus = start(folder.path()).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let consensus = start(directory.path()).await;
     consensus.bootstrap(vec![bootstrap_command()]).await.expect("founded");
     let (first, second) = (UnlockKey([1; 32]), UnlockKey([2; 32]));
     for key in [&first, &second] {
@@ -62,7 +62,7 @@ async fn a_locked_log_waits_for_its_key_and_loses_nothing() {
     consensus.shutdown().await;
     drop(consensus);
 
-    let consensus = start(folder.path()).await;
+    let consensus = start(directory.path()).await;
     assert!(consensus.is_locked() && consensus.is_dormant());
     assert!(consensus.state().borrow().cluster().is_none(), "the state is empty");
     assert!(matches!(consensus.unlock(&first).await, Err(UnlockError::WrongKey)));
@@ -74,23 +74,23 @@ async fn a_locked_log_waits_for_its_key_and_loses_nothing() {
     consensus.shutdown().await;
     drop(consensus);
 
-    let consensus = start(folder.path()).await;
+    let consensus = start(directory.path()).await;
     assert!(!consensus.is_locked() && is_bootstrapped(&consensus).await);
     consensus.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_power_cut_during_reencryption_changes_nothing() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let consensus = start(folder.path()).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let consensus = start(directory.path()).await;
     consensus.bootstrap(vec![bootstrap_command()]).await.expect("founded");
     consensus.shutdown().await;
     drop(consensus);
     // A partial copy with its autolock file.
-    let staging = folder.path().join("consensus.anew");
+    let staging = directory.path().join("consensus.anew");
     std::fs::create_dir_all(staging.join("log")).expect("a directory");
     std::fs::write(staging.join("lock"), b"half").expect("a file");
-    let consensus = start(folder.path()).await;
+    let consensus = start(directory.path()).await;
     assert!(!consensus.is_locked() && is_bootstrapped(&consensus).await);
     assert!(!staging.exists(), "the partial copy is removed");
     consensus.shutdown().await;
@@ -98,20 +98,20 @@ async fn a_power_cut_during_reencryption_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_without_a_checksum_opens_and_gets_one() {
-    let folder = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("a directory");
     let (key, wrong) = (UnlockKey([1; 32]), UnlockKey([2; 32]));
-    let consensus = start(folder.path()).await;
+    let consensus = start(directory.path()).await;
     consensus.bootstrap(vec![bootstrap_command()]).await.expect("founded");
     consensus.set_lock(Some(&key)).await.expect("it is locked");
     consensus.shutdown().await;
     drop(consensus);
     // Release 7c80296 writes the encrypted secret to a new file, with no attribute.
-    let path = folder.path().join("consensus/lock");
+    let path = directory.path().join("consensus/lock");
     let mut bytes = std::fs::read(&path).expect("a file");
     assert!(LogSecret::unlock(&bytes, &key).is_some(), "that release reads the whole file");
     bramble_durable::write(&path, &bytes).expect("a file");
 
-    let consensus = start(folder.path()).await;
+    let consensus = start(directory.path()).await;
     assert!(matches!(consensus.unlock(&wrong).await, Err(UnlockError::WrongKey)));
     consensus.unlock(&key).await.expect("the key is correct");
     assert!(is_bootstrapped(&consensus).await);
@@ -120,7 +120,7 @@ async fn a_lock_without_a_checksum_opens_and_gets_one() {
 
     bytes[20] ^= 1;
     std::fs::write(&path, &bytes).expect("a file");
-    let consensus = start(folder.path()).await;
+    let consensus = start(directory.path()).await;
     assert!(matches!(consensus.unlock(&key).await, Err(UnlockError::Corrupt)));
     assert!(consensus.is_locked());
     consensus.shutdown().await;

@@ -17,12 +17,12 @@ use crate::consensus::{log::LogError, space};
 const NAME: &str = "reserve";
 
 /// Creates the reserve if it is missing and space allows. Returns whether it exists.
-pub(super) fn keep(folder: &Path, bytes: u64) -> bool {
-    let path = folder.join(NAME);
+pub(super) fn keep(directory: &Path, bytes: u64) -> bool {
+    let path = directory.join(NAME);
     if fs::metadata(&path).is_ok_and(|reserve| reserve.len() == bytes) {
         return true;
     }
-    if space::free(folder) < bytes {
+    if space::free(directory) < bytes {
         return false;
     }
     let allocate = |mut file: File| match fallocate(&file, FallocateFlags::empty(), 0, bytes) {
@@ -40,12 +40,12 @@ pub(super) fn keep(folder: &Path, bytes: u64) -> bool {
 }
 
 /// Renames the reserve to `path`. Returns whether that succeeded.
-pub(super) fn take(folder: &Path, path: &Path) -> bool {
-    fs::rename(folder.join(NAME), path).is_ok()
+pub(super) fn take(directory: &Path, path: &Path) -> bool {
+    fs::rename(directory.join(NAME), path).is_ok()
 }
 
-pub(super) fn remove(folder: &Path) -> Result<(), LogError> {
-    let path = folder.join(NAME);
+pub(super) fn remove(directory: &Path) -> Result<(), LogError> {
+    let path = directory.join(NAME);
     match fs::remove_file(&path) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
             Err(LogError::File { action: "remove", path, source })

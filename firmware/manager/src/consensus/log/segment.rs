@@ -72,32 +72,32 @@ impl Scan {
 impl Segment {
     /// Atomically creates a segment whose first frame is `body`. Uses the reserve on a full disk.
     pub(crate) fn create(
-        folder: &Path,
+        directory: &Path,
         number: u64,
         body: Body,
         key: &DiskKey,
     ) -> Result<Self, LogError> {
-        match Self::create_in(folder, number, (body.clone(), key), false) {
+        match Self::create_in(directory, number, (body.clone(), key), false) {
             Err(error) if error.is_full_disk() => {
-                Self::create_in(folder, number, (body, key), true)
+                Self::create_in(directory, number, (body, key), true)
             }
             created => created,
         }
     }
 
     fn create_in(
-        folder: &Path,
+        directory: &Path,
         number: u64,
         (body, key): (Body, &DiskKey),
         is_in_reserve: bool,
     ) -> Result<Self, LogError> {
-        let path = path_of(folder, number, SUFFIX);
-        let unfinished = path_of(folder, number, UNFINISHED_SUFFIX);
+        let path = path_of(directory, number, SUFFIX);
+        let unfinished = path_of(directory, number, UNFINISHED_SUFFIX);
         let failed = |action| {
             let path = unfinished.clone();
             move |source| LogError::File { action, path, source }
         };
-        let is_in_reserve = is_in_reserve && reserve::take(folder, &unfinished);
+        let is_in_reserve = is_in_reserve && reserve::take(directory, &unfinished);
         let file = File::options()
             .read(true)
             .write(true)
@@ -111,15 +111,15 @@ impl Segment {
         segment.append(body)?;
         segment.flush()?;
         fs::rename(&unfinished, &path).map_err(failed("rename"))?;
-        sync_folder(folder)?;
+        sync_directory(directory)?;
         segment.path = path;
         Ok(segment)
     }
 
     /// Scans a segment up to its first invalid frame. Each frame is flushed before the next is
     /// written, so only the last can be torn. A valid frame after an invalid one means corruption.
-    pub(crate) fn open(folder: &Path, number: u64, key: &DiskKey) -> Result<Scan, LogError> {
-        let path = path_of(folder, number, SUFFIX);
+    pub(crate) fn open(directory: &Path, number: u64, key: &DiskKey) -> Result<Scan, LogError> {
+        let path = path_of(directory, number, SUFFIX);
         let failed = |action| {
             let path = path.clone();
             move |source| LogError::File { action, path, source }
@@ -190,8 +190,8 @@ impl Segment {
         self.flush()
     }
 
-    pub(crate) fn remove(folder: &Path, number: u64) -> Result<(), LogError> {
-        let path = path_of(folder, number, SUFFIX);
+    pub(crate) fn remove(directory: &Path, number: u64) -> Result<(), LogError> {
+        let path = path_of(directory, number, SUFFIX);
         fs::remove_file(&path).map_err(|source| LogError::File { action: "remove", path, source })
     }
 
@@ -257,10 +257,10 @@ fn write_whole(path: &Path, bytes: &[u8]) -> Result<(), LogError> {
 }
 
 /// The numbers of the segments in a directory, in order. Unfinished ones are removed.
-pub(crate) fn list(folder: &Path) -> Result<Vec<u64>, LogError> {
-    let failed = |source| LogError::File { action: "list", path: folder.to_owned(), source };
+pub(crate) fn list(directory: &Path) -> Result<Vec<u64>, LogError> {
+    let failed = |source| LogError::File { action: "list", path: directory.to_owned(), source };
     let mut numbers = Vec::new();
-    for found in fs::read_dir(folder).map_err(failed)? {
+    for found in fs::read_dir(directory).map_err(failed)? {
         let path = found.map_err(failed)?.path();
         let number = path
             .file_stem()
@@ -283,21 +283,21 @@ pub(crate) fn list(folder: &Path) -> Result<Vec<u64>, LogError> {
     Ok(numbers)
 }
 
-pub(crate) fn path(folder: &Path, number: u64) -> PathBuf {
-    path_of(folder, number, SUFFIX)
+pub(crate) fn path(directory: &Path, number: u64) -> PathBuf {
+    path_of(directory, number, SUFFIX)
 }
 
 /// Makes a directory's entries durable.
-pub(crate) fn sync_folder(folder: &Path) -> Result<(), LogError> {
-    bramble_durable::sync_directory(folder).map_err(|source| LogError::File {
+pub(crate) fn sync_directory(directory: &Path) -> Result<(), LogError> {
+    bramble_durable::sync_directory(directory).map_err(|source| LogError::File {
         action: "flush",
-        path: folder.to_owned(),
+        path: directory.to_owned(),
         source,
     })
 }
 
-fn path_of(folder: &Path, number: u64, suffix: &str) -> PathBuf {
-    folder.join(format!("{number:016x}.{suffix}"))
+fn path_of(directory: &Path, number: u64, suffix: &str) -> PathBuf {
+    directory.join(format!("{number:016x}.{suffix}"))
 }
 
 fn has_sound_frame(bytes: &[u8], number: u64, from: usize) -> bool {

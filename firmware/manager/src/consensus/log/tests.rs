@@ -52,17 +52,17 @@ fn range(range: Range<u64>) -> Vec<u64> {
 
 #[test]
 fn only_the_outcome_of_an_election_already_voted_in_waits_for_the_next_flush() {
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     let vote = |term, is_won| RaftVote { term, candidate: NODE, is_won };
     let stored_after = |vote, items: Vec<Item>| {
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         run(log.save_vote(vote)).expect("voted");
         assert_eq!(log.vote(), Some(vote));
         if !items.is_empty() {
             run(append(&log, items));
         }
         drop(log);
-        Log::open(folder.path(), NODE, &key()).expect("opened again").vote()
+        Log::open(directory.path(), NODE, &key()).expect("opened again").vote()
     };
     assert_eq!(stored_after(vote(1, false), vec![]), Some(vote(1, false)));
     assert_eq!(stored_after(vote(2, true), vec![]), Some(vote(2, true)), "a new term");
@@ -73,10 +73,10 @@ fn only_the_outcome_of_an_election_already_voted_in_waits_for_the_next_flush() {
 
 #[test]
 fn writes_survive_a_reopen() {
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     let vote = RaftVote { term: 3, candidate: NODE, is_won: true };
     run(async {
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         assert!(log.is_empty());
         append(&log, (0..20).map(|index| item(1, index)).collect()).await;
         log.save_vote(vote).await.expect("voted");
@@ -87,7 +87,7 @@ fn writes_survive_a_reopen() {
         append(&log, vec![item(3, 17)]).await;
     });
     run(async {
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened again");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened again");
         assert_eq!(log.vote(), Some(vote));
         assert_eq!(log.committed(), Some(Position { term: 1, index: 10 }));
         let ends = (Some(Position { term: 1, index: 4 }), Some(Position { term: 3, index: 17 }));
@@ -100,11 +100,11 @@ fn writes_survive_a_reopen() {
 
 #[test]
 fn an_idle_log_writes_nothing_even_for_a_new_commit_index() {
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     run(async {
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         append(&log, vec![item(1, 0)]).await;
-        let path = segment::path(folder.path(), 1);
+        let path = segment::path(directory.path(), 1);
         let before = (fs::read(&path).expect("read"), modified(&path));
         log.note_committed(Some(Position { term: 1, index: 0 }));
         std::thread::sleep(std::time::Duration::from_millis(50));
@@ -118,10 +118,10 @@ fn modified(path: &Path) -> std::time::SystemTime {
 }
 
 /// A log of five frames, and where each ends.
-fn five_frames(folder: &Path) -> Vec<usize> {
-    let path = segment::path(folder, 1);
+fn five_frames(directory: &Path) -> Vec<usize> {
+    let path = segment::path(directory, 1);
     run(async {
-        let log = Log::open(folder, NODE, &key()).expect("opened");
+        let log = Log::open(directory, NODE, &key()).expect("opened");
         let mut ends = Vec::new();
         for index in 0..5 {
             append(&log, vec![item(1, index)]).await;
@@ -134,15 +134,15 @@ fn five_frames(folder: &Path) -> Vec<usize> {
 
 /// Returns the entry indexes of a log whose only segment contains `bytes`.
 fn reopen(bytes: &[u8]) -> Result<Vec<u64>, LogError> {
-    let folder = TempDir::new().expect("a directory");
-    fs::write(segment::path(folder.path(), 1), bytes).expect("written");
-    let found = Log::open(folder.path(), NODE, &key())?;
+    let directory = TempDir::new().expect("a directory");
+    fs::write(segment::path(directory.path(), 1), bytes).expect("written");
+    let found = Log::open(directory.path(), NODE, &key())?;
     let found = run(async {
         let before = indexes(&found).await;
         // Appends after the truncation survive a reopen.
         append(&found, vec![item(2, before.len() as u64)]).await;
         drop(found);
-        let again = Log::open(folder.path(), NODE, &key()).expect("opened after the repair");
+        let again = Log::open(directory.path(), NODE, &key()).expect("opened after the repair");
         let mut expected = before.clone();
         expected.push(before.len() as u64);
         assert_eq!(indexes(&again).await, expected);
@@ -153,9 +153,9 @@ fn reopen(bytes: &[u8]) -> Result<Vec<u64>, LogError> {
 
 #[test]
 fn a_tail_torn_at_any_byte_is_cut_at_the_last_good_frame() {
-    let folder = TempDir::new().expect("a directory");
-    let ends = five_frames(folder.path());
-    let bytes = fs::read(segment::path(folder.path(), 1)).expect("read");
+    let directory = TempDir::new().expect("a directory");
+    let ends = five_frames(directory.path());
+    let bytes = fs::read(segment::path(directory.path(), 1)).expect("read");
     // Postcard may end a frame with zeros, so the end that is detected may precede the true one.
     for torn in ends[3] + 8..ends[4] {
         // Only a part of the last frame reached the disk: the rest of its space is zero ...
@@ -175,9 +175,9 @@ fn a_tail_torn_at_any_byte_is_cut_at_the_last_good_frame() {
 
 #[test]
 fn a_flipped_byte_in_the_tail_cuts_it_and_one_before_the_tail_stops_the_node() {
-    let folder = TempDir::new().expect("a directory");
-    let ends = five_frames(folder.path());
-    let bytes = fs::read(segment::path(folder.path(), 1)).expect("read");
+    let directory = TempDir::new().expect("a directory");
+    let ends = five_frames(directory.path());
+    let bytes = fs::read(segment::path(directory.path(), 1)).expect("read");
     let mut cuts = 0;
     let mut stops = 0;
     for flipped in 0..ends[4] {
@@ -204,45 +204,45 @@ fn a_flipped_byte_in_the_tail_cuts_it_and_one_before_the_tail_stops_the_node() {
 
 #[test]
 fn a_corrupt_older_segment_or_a_missing_segment_stops_the_node() {
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     run(async {
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         for index in 0..12 {
             append(&log, vec![large_item(index, 1024 * 1024)]).await;
         }
     });
-    let numbers = segment::list(folder.path()).expect("listed");
+    let numbers = segment::list(directory.path()).expect("listed");
     assert!(numbers.len() >= 3, "{numbers:?}");
-    let middle = segment::path(folder.path(), numbers[1]);
+    let middle = segment::path(directory.path(), numbers[1]);
     let bytes = fs::read(&middle).expect("read");
     // The last frame of a segment that is not the newest was flushed before the next segment.
     let mut torn = bytes.clone();
     let end = torn.iter().rposition(|byte| *byte != 0).expect("not empty");
     torn[end - 10..].fill(0);
     fs::write(&middle, &torn).expect("written");
-    assert!(matches!(Log::open(folder.path(), NODE, &key()), Err(LogError::Discontinuous { .. })));
+    assert!(matches!(Log::open(directory.path(), NODE, &key()), Err(LogError::Discontinuous { .. })));
     fs::remove_file(&middle).expect("removed");
-    assert!(matches!(Log::open(folder.path(), NODE, &key()), Err(LogError::Discontinuous { .. })));
+    assert!(matches!(Log::open(directory.path(), NODE, &key()), Err(LogError::Discontinuous { .. })));
     fs::write(&middle, &bytes).expect("written");
-    assert!(Log::open(folder.path(), NODE, &key()).is_ok());
+    assert!(Log::open(directory.path(), NODE, &key()).is_ok());
 }
 
 #[test]
 fn purging_removes_segments_and_survives_a_crash_at_each_removal() {
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     run(async {
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         for index in 0..12 {
             append(&log, vec![large_item(index, 1024 * 1024)]).await;
         }
-        let before = copy(folder.path());
+        let before = copy(directory.path());
         log.purge(Position { term: 1, index: 9 }).await.expect("purged");
         append(&log, vec![item(1, 12)]).await;
-        let numbers = segment::list(folder.path()).expect("listed");
+        let numbers = segment::list(directory.path()).expect("listed");
         let all = segment::list(before.path()).expect("listed");
         assert!(numbers.len() < all.len(), "{numbers:?} of {all:?}");
         // Simulate a crash between two removals.
-        let after = copy(folder.path());
+        let after = copy(directory.path());
         let gone: Vec<u64> = all.iter().copied().filter(|it| !numbers.contains(it)).collect();
         for kept in 0..=gone.len() {
             for number in &gone[kept..] {
@@ -259,25 +259,25 @@ fn purging_removes_segments_and_survives_a_crash_at_each_removal() {
     });
 }
 
-fn copy(folder: &Path) -> TempDir {
+fn copy(directory: &Path) -> TempDir {
     let copy = TempDir::new().expect("a directory");
-    for number in segment::list(folder).expect("listed") {
+    for number in segment::list(directory).expect("listed") {
         let to = segment::path(copy.path(), number);
-        fs::copy(segment::path(folder, number), to).expect("copied");
+        fs::copy(segment::path(directory, number), to).expect("copied");
     }
     copy
 }
 
 #[test]
 fn appends_continue_after_a_purge_beyond_the_end() {
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     run(async {
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         append(&log, vec![item(1, 0), item(1, 1)]).await;
         log.purge(Position { term: 4, index: 900 }).await.expect("purged");
         append(&log, vec![item(4, 901)]).await;
         drop(log);
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened again");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened again");
         let ends = (Some(Position { term: 4, index: 900 }), Some(Position { term: 4, index: 901 }));
         assert_eq!(log.ends(), ends);
         assert_eq!(indexes(&log).await, vec![901]);
@@ -286,9 +286,9 @@ fn appends_continue_after_a_purge_beyond_the_end() {
 
 #[test]
 fn uncached_entries_are_read_from_disk() {
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     run(async {
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         let items: Vec<Item> = (0..40).map(|index| large_item(index, 100_000)).collect();
         for chunk in items.chunks(3) {
             append(&log, chunk.to_vec()).await;
@@ -297,54 +297,54 @@ fn uncached_entries_are_read_from_disk() {
         let some = log.read(10..40, 250_000).await.expect("readable");
         assert_eq!(some, items[10..12]);
         drop(log);
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened again");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened again");
         assert_eq!(log.read(0..40, usize::MAX).await.expect("readable"), items);
     });
 }
 
 #[test]
 fn emptying_the_log_keeps_the_vote_even_after_a_crash() {
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     let vote = RaftVote { term: 9, candidate: NodeId::from_random(2), is_won: false };
     run(async {
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         append(&log, vec![item(1, 0), item(1, 1)]).await;
         log.save_vote(vote).await.expect("voted");
     });
-    let before = copy(folder.path());
-    Log::forget_items(folder.path(), NODE, &key()).expect("forgotten");
+    let before = copy(directory.path());
+    Log::forget_items(directory.path(), NODE, &key()).expect("forgotten");
     // The old segment is still there if the process died before it was removed.
     for is_old_there in [false, true] {
         if is_old_there {
             let from = segment::path(before.path(), 1);
-            fs::copy(from, segment::path(folder.path(), 1)).expect("copied");
+            fs::copy(from, segment::path(directory.path(), 1)).expect("copied");
         }
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         assert!(log.is_empty());
         assert_eq!(log.vote(), Some(vote));
     }
-    assert_eq!(segment::list(folder.path()).expect("listed"), vec![2]);
+    assert_eq!(segment::list(directory.path()).expect("listed"), vec![2]);
 }
 
 #[test]
 fn a_log_of_another_node_is_refused() {
-    let folder = TempDir::new().expect("a directory");
-    drop(Log::open(folder.path(), NODE, &key()).expect("opened"));
+    let directory = TempDir::new().expect("a directory");
+    drop(Log::open(directory.path(), NODE, &key()).expect("opened"));
     let other = NodeId::from_random(8);
-    let opened = Log::open(folder.path(), other, &key());
+    let opened = Log::open(directory.path(), other, &key());
     assert!(matches!(opened, Err(LogError::Foreign { owner: NODE, .. })));
 }
 
 #[test]
 fn the_log_is_encrypted_and_rejects_another_identity() {
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     run(async {
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         append(&log, vec![large_item(0, 100)]).await;
     });
-    let bytes = fs::read(segment::path(folder.path(), 1)).expect("read");
+    let bytes = fs::read(segment::path(directory.path(), 1)).expect("read");
     assert!(!bytes.windows(9).any(|window| window == b"xxxxxxxxx"));
-    let opened = Log::open(folder.path(), NODE, &DiskKey::derive(b"another's"));
+    let opened = Log::open(directory.path(), NODE, &DiskKey::derive(b"another's"));
     assert!(matches!(opened, Err(LogError::Sealed { .. })));
 }
 
@@ -357,9 +357,9 @@ fn a_long_log_is_opened_in_little_memory() {
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a line");
         line.trim().trim_end_matches(" kB").parse().expect("a number")
     };
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     run(async {
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         let commands = vec![Command::RemoveTask { id: TaskId::from_random(1) }; 1_000];
         let entry = Arc::new(Entry { at: Timestamp::from_millis(0), commands });
         let mut index = 0;
@@ -370,7 +370,7 @@ fn a_long_log_is_opened_in_little_memory() {
         }
         drop(log);
         let before = peak_kib();
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         let grown = peak_kib() - before;
         let whole = index * 1_000 * size_of::<Command>() as u64 / 1_024;
         println!("{grown} KiB more; all commands are {whole} KiB");
@@ -381,9 +381,9 @@ fn a_long_log_is_opened_in_little_memory() {
 
 #[test]
 fn queued_appends_share_flushes_and_complete_in_order() {
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     run(async {
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         let (sender, receiver) = channel::channel();
         for index in 0..200 {
             let sender = sender.clone();
@@ -396,7 +396,7 @@ fn queued_appends_share_flushes_and_complete_in_order() {
         drop(sender);
         assert_eq!(receiver.iter().collect::<Vec<_>>(), range(0..200));
         drop(log);
-        let scan = Segment::open(folder.path(), 1, &key()).expect("scanned");
+        let scan = Segment::open(directory.path(), 1, &key()).expect("scanned");
         let frames = scan.frames().count();
         assert!(frames < 150, "{frames} frames for 200 appends");
     });
@@ -431,10 +431,10 @@ proptest::proptest! {
     fn arbitrary_bytes_do_not_panic_the_reader(
         bytes in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..600),
     ) {
-        let folder = TempDir::new().expect("a directory");
-        fs::write(segment::path(folder.path(), 1), &bytes).expect("written");
+        let directory = TempDir::new().expect("a directory");
+        fs::write(segment::path(directory.path(), 1), &bytes).expect("written");
         // Garbage must not be treated as an empty log.
-        proptest::prop_assert!(Log::open(folder.path(), NODE, &key()).is_err());
+        proptest::prop_assert!(Log::open(directory.path(), NODE, &key()).is_err());
         let _ = record::changes(&bytes);
         let _ = record::change_at(&bytes, bytes.len() / 2);
     }
@@ -442,9 +442,9 @@ proptest::proptest! {
 
 #[test]
 fn the_cache_limits_the_number_of_small_entries() {
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     run(async {
-        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         append(&log, (0..2_000).map(|index| item(1, index)).collect()).await;
         let stored = log.contents().stored(0..u64::MAX, usize::MAX);
         let cached = stored.iter().filter(|it| matches!(it, Stored::Cached(_))).count();

@@ -42,7 +42,7 @@ pub(crate) struct Encoded {
 
 /// The state of the thread.
 pub(crate) struct Writer {
-    folder: PathBuf,
+    directory: PathBuf,
     segment: Segment,
     contents: Arc<Mutex<Contents>>,
     /// The metadata as of the last written frame.
@@ -65,7 +65,7 @@ struct Frame {
 impl Writer {
     /// Continues writing to the newest segment.
     pub(crate) fn new(
-        folder: PathBuf,
+        directory: PathBuf,
         segment: Segment,
         contents: Arc<Mutex<Contents>>,
         latency: Latency,
@@ -76,7 +76,7 @@ impl Writer {
         };
         let frame = Frame::default();
         let writer =
-            Self { folder, segment, contents, summary, committed, failure: None, frame, latency };
+            Self { directory, segment, contents, summary, committed, failure: None, frame, latency };
         writer.note_room();
         writer
     }
@@ -124,7 +124,7 @@ impl Writer {
             if !self.segment.make_room_for(HEAD_BYTES + frame.body.len())? {
                 let number = self.segment.number + 1;
                 let (opening, key) = (opening(&self.summary), self.segment.key.clone());
-                self.segment = Segment::create(&self.folder, number, opening, &key)?;
+                self.segment = Segment::create(&self.directory, number, opening, &key)?;
                 self.contents().add_segment(&self.segment);
             }
             let offset = self.segment.append(frame.body)?;
@@ -135,7 +135,7 @@ impl Writer {
         self.committed = committed;
         let obsolete = self.contents().take_obsolete_segments(self.summary.purged);
         for number in obsolete {
-            Segment::remove(&self.folder, number)?;
+            Segment::remove(&self.directory, number)?;
         }
         self.note_room();
         Ok(())
@@ -143,7 +143,7 @@ impl Writer {
 
     /// Recreates the reserve if possible, and records how much can be written on a full disk.
     fn note_room(&self) {
-        let reserve = if reserve::keep(&self.folder, SEGMENT_BYTES) { SEGMENT_BYTES } else { 0 };
+        let reserve = if reserve::keep(&self.directory, SEGMENT_BYTES) { SEGMENT_BYTES } else { 0 };
         self.contents().room = reserve.max(self.segment.allocated_room());
     }
 

@@ -25,35 +25,35 @@ fn image(index: u64) -> Image {
 
 #[test]
 fn a_snapshot_survives_a_reopen_and_leftovers_are_removed() {
-    let folder = TempDir::new().expect("a directory");
-    let (snapshots, found) = SnapshotFolder::open(folder.path(), &key()).expect("opened");
+    let directory = TempDir::new().expect("a directory");
+    let (snapshots, found) = SnapshotDirectory::open(directory.path(), &key()).expect("opened");
     assert!(found.is_none() && snapshots.current().is_none());
     snapshots.save(&image(5)).expect("saved");
-    fs::write(folder.path().join("snapshot.new"), "half").expect("written");
-    let (snapshots, found) = SnapshotFolder::open(folder.path(), &key()).expect("opened again");
+    fs::write(directory.path().join("snapshot.new"), "half").expect("written");
+    let (snapshots, found) = SnapshotDirectory::open(directory.path(), &key()).expect("opened again");
     assert_eq!(found, Some(image(5)));
     assert_eq!(snapshots.current().expect("there is one").0, image(5).head);
-    assert!(!folder.path().join("snapshot.new").exists());
+    assert!(!directory.path().join("snapshot.new").exists());
 }
 
 #[test]
 fn an_older_snapshot_does_not_replace_a_newer_one() {
-    let folder = TempDir::new().expect("a directory");
-    let (snapshots, _) = SnapshotFolder::open(folder.path(), &key()).expect("opened");
+    let directory = TempDir::new().expect("a directory");
+    let (snapshots, _) = SnapshotDirectory::open(directory.path(), &key()).expect("opened");
     let (_, newer) = snapshots.save(&image(9)).expect("saved");
     let (head, file) = snapshots.save(&image(8)).expect("not needed");
     assert_eq!(head, image(9).head);
     assert_eq!(file.read().expect("readable"), newer.read().expect("readable"));
     assert_eq!(
-        SnapshotFolder::open(folder.path(), &key()).expect("opened again").1,
+        SnapshotDirectory::open(directory.path(), &key()).expect("opened again").1,
         Some(image(9))
     );
 }
 
 #[test]
 fn a_snapshot_can_be_read_while_a_newer_one_replaces_it() {
-    let folder = TempDir::new().expect("a directory");
-    let (snapshots, _) = SnapshotFolder::open(folder.path(), &key()).expect("opened");
+    let directory = TempDir::new().expect("a directory");
+    let (snapshots, _) = SnapshotDirectory::open(directory.path(), &key()).expect("opened");
     let (_, older) = snapshots.save(&image(1)).expect("saved");
     snapshots.save(&image(2)).expect("saved");
     let bytes = older.bytes().expect("still readable").to_vec();
@@ -63,12 +63,12 @@ fn a_snapshot_can_be_read_while_a_newer_one_replaces_it() {
 
 #[test]
 fn an_io_error_names_the_file_and_is_not_corruption() {
-    let folder = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a directory");
     // Opening a directory succeeds, but reading it fails.
-    fs::create_dir_all(folder.path().join(NAME).join("anything")).expect("made");
-    let error = SnapshotFolder::open(folder.path(), &key()).expect_err("it cannot be read");
+    fs::create_dir_all(directory.path().join(NAME).join("anything")).expect("made");
+    let error = SnapshotDirectory::open(directory.path(), &key()).expect_err("it cannot be read");
     let SnapshotError::File { action: "read", path, .. } = error else { panic!("{error}") };
-    assert_eq!(path, folder.path().join(NAME));
+    assert_eq!(path, directory.path().join(NAME));
 }
 
 #[test]

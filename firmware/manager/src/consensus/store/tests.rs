@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::consensus::{
-    snapshot::SnapshotFolder,
+    snapshot::SnapshotDirectory,
     space::Space,
     state_machine::{LastInstant, StateMachine},
     types::{Content, Position, Proposal},
@@ -18,18 +18,18 @@ struct Builder;
 
 impl StoreBuilder<Types, LogStore, StateMachine, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<Types>> {
-        let folder = TempDir::new().expect("a directory");
+        let directory = TempDir::new().expect("a directory");
         let node = bramble_cluster::NodeId::from_random(0);
         let key = bramble_peering::DiskKey::derive(b"this board's");
-        let log = Log::open(&folder.path().join("log"), node, &key).expect("a log");
+        let log = Log::open(&directory.path().join("log"), node, &key).expect("a log");
         let (snapshots, image) =
-            SnapshotFolder::open(&folder.path().join("snapshot"), &key).expect("a directory");
-        let space = Arc::new(Space::new(folder.path().to_owned()));
+            SnapshotDirectory::open(&directory.path().join("snapshot"), &key).expect("a directory");
+        let space = Arc::new(Space::new(directory.path().to_owned()));
         let published = watch::Sender::new(Arc::default());
         let machine =
             StateMachine::new(Arc::new(snapshots), space, image, published, LastInstant::default())
                 .expect("a state machine");
-        Ok((folder, LogStore::new(Arc::new(log)), machine))
+        Ok((directory, LogStore::new(Arc::new(log)), machine))
     }
 }
 
@@ -44,7 +44,7 @@ fn openraft_accepts_the_store() {
 
 #[tokio::test]
 async fn a_backlog_is_streamed_in_order_and_in_chunks() {
-    let (_folder, mut store, _) = Builder.build().await.expect("a store");
+    let (_directory, mut store, _) = Builder.build().await.expect("a store");
     let command = Command::OrphanTask { id: TaskId::from_random(1), message: "x".repeat(1_000) };
     let entry = Arc::new(Entry { at: Timestamp::from_millis(0), commands: vec![command] });
     let position = |index| Position { term: 1, index };

@@ -173,7 +173,7 @@ impl Mounts {
         skips: &[Skip],
         overrides: &mut Overrides,
     ) -> Result<Self> {
-        let (directory, mut found) = (&project.request.folder, Vec::new());
+        let (directory, mut found) = (&project.request.directory, Vec::new());
         for member in &project.members {
             for mut usage in usages(project, member)? {
                 let backing = locate(docker, &mut usage).await?;

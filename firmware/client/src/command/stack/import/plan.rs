@@ -73,7 +73,7 @@ impl Plan {
             images::plan(client, &project, &data.architecture, &mut overrides, &mut warnings)
                 .await?;
 
-        let view = View::new(&project.request.folder, overrides.render(), &mounts.sources);
+        let view = View::new(&project.request.directory, overrides.render(), &mounts.sources);
         let mut stack = load(&project, &view, &images)?;
         warnings.append(&mut stack.warnings);
         let networks = missing_networks(client, docker, &project).await?;
@@ -291,7 +291,7 @@ impl Plan {
 
 /// Loads the stack with the override file, and pins the images that come from registries.
 fn load(project: &Project, view: &View, images: &[PlannedImage]) -> Result<Stack> {
-    let (mut request, directory) = (project.request.clone(), &project.request.folder);
+    let (mut request, directory) = (project.request.clone(), &project.request.directory);
     let added = directory.join(overrides::FILE);
     ensure!(
         !request.files.contains(&added),

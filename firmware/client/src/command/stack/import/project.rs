@@ -181,9 +181,9 @@ fn request(
     env_files.retain(|file| is_labelled || file.is_file());
     let mut request = sources.with_defaults(files, env_files).request(stack, &Disk::default())?;
     if is_labelled {
-        directory.clone_into(&mut request.folder);
+        directory.clone_into(&mut request.directory);
     }
-    request.environment.insert("PWD".to_owned(), request.folder.display().to_string());
+    request.environment.insert("PWD".to_owned(), request.directory.display().to_string());
     request.environment.insert("COMPOSE_PROJECT_NAME".to_owned(), project.to_owned());
     Ok(request)
 }

@@ -27,19 +27,19 @@ pub(super) fn target(path: &Path, is_content: bool) -> Result<(PathBuf, Option<S
     }
     let name = path.file_name().and_then(|name| name.to_str());
     let name = name.with_context(|| format!("invalid file name: {}", path.display()))?;
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let folder = folder.unwrap_or_else(|| Path::new("."));
-    if !folder.is_dir() {
-        bail!("no such directory: {}", folder.display());
+    let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
+    let directory = directory.unwrap_or_else(|| Path::new("."));
+    if !directory.is_dir() {
+        bail!("no such directory: {}", directory.display());
     }
-    Ok((folder.to_owned(), Some(name.to_owned())))
+    Ok((directory.to_owned(), Some(name.to_owned())))
 }
 
 /// Extracts a response. The current user owns the files.
-pub(super) async fn unpack(response: Response<Incoming>, folder: &Path) -> Result<()> {
+pub(super) async fn unpack(response: Response<Incoming>, directory: &Path) -> Result<()> {
     let pieces = response.into_body().map_err(std::io::Error::other).into_data_stream();
-    let (archive, folder) = (SyncIoBridge::new(StreamReader::new(pieces)), folder.to_owned());
-    let unpacked = bramble_threads::spawn_blocking(move || extract(archive, &folder)).await?;
+    let (archive, directory) = (SyncIoBridge::new(StreamReader::new(pieces)), directory.to_owned());
+    let unpacked = bramble_threads::spawn_blocking(move || extract(archive, &directory)).await?;
     for warning in unpacked.context("cannot write the files")? {
         eprintln!("warning: {warning}");
     }
@@ -48,12 +48,12 @@ pub(super) async fn unpack(response: Response<Incoming>, folder: &Path) -> Resul
 
 /// Returns warnings about metadata that was not applied.
 #[cfg(target_os = "linux")]
-fn extract(archive: impl std::io::Read, folder: &Path) -> Result<Vec<String>> {
+fn extract(archive: impl std::io::Read, directory: &Path) -> Result<Vec<String>> {
     use bramble_images::{Files, Unpacking};
 
     let owner = Some((nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw()));
     let options = Unpacking { owner, ..Unpacking::default() };
-    Ok(Files::of_volume(folder)?.unpack_with_warnings("/", archive, options)?)
+    Ok(Files::of_volume(directory)?.unpack_with_warnings("/", archive, options)?)
 }
 
 /// Streams a file or directory as an archive.
@@ -66,14 +66,14 @@ pub(super) fn pack(path: &Path, name: Option<&str>) -> Result<Body> {
 
     std::fs::symlink_metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
     let is_content = is_content(path) || path.file_name().is_none();
-    let (folder, inner) = match path.file_name().and_then(|name| name.to_str()) {
+    let (directory, inner) = match path.file_name().and_then(|name| name.to_str()) {
         Some(own_name) if !is_content => {
-            let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-            (folder.unwrap_or_else(|| Path::new(".")), format!("/{own_name}"))
+            let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
+            (directory.unwrap_or_else(|| Path::new(".")), format!("/{own_name}"))
         }
         _ => (path, "/.".to_owned()),
     };
-    let files = Files::of_volume(folder)?;
+    let files = Files::of_volume(directory)?;
     let (reader, writer) = tokio::io::duplex(PIECE_BYTES);
     let name = name.map(str::to_owned);
     bramble_threads::spawn_blocking(move || {
@@ -102,8 +102,8 @@ mod tests {
 
     #[test]
     fn files_go_into_a_directory_or_get_a_new_name() {
-        let folder = tempfile::tempdir().unwrap();
-        let base = folder.path();
+        let directory = tempfile::tempdir().unwrap();
+        let base = directory.path();
         assert_eq!(target(base, false).unwrap(), (base.to_owned(), None));
         let named = target(&base.join("new"), false).unwrap();
         assert_eq!(named, (base.to_owned(), Some("new".to_owned())));

@@ -38,15 +38,15 @@ fn append_all(builder: &mut Builder<impl Write>, path: PathBuf, name: PathBuf) -
     Ok(())
 }
 
-/// Extracts an archive into `folder`, and returns warnings about the entries that it skipped.
-pub(super) fn extract(reader: impl Read, folder: &Path) -> Result<Vec<String>> {
+/// Extracts an archive into `dir`, and returns warnings about the entries that it skipped.
+pub(super) fn extract(reader: impl Read, dir: &Path) -> Result<Vec<String>> {
     let (mut archive, mut warnings) = (Archive::new(reader), Vec::new());
     let (mut names, mut directories) = (BTreeSet::new(), Vec::new());
     for entry in archive.entries()? {
         let mut entry = entry?;
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         // One file must not replace another whose name differs only in case.
-        let is_clash = !names.insert(name.to_lowercase()) && folder.join(&name).exists();
+        let is_clash = !names.insert(name.to_lowercase()) && dir.join(&name).exists();
         let is_invalid = cfg!(windows) && name.contains([':', '\\']);
         ensure!(
             !is_clash && !is_invalid,
@@ -56,18 +56,18 @@ pub(super) fn extract(reader: impl Read, folder: &Path) -> Result<Vec<String>> {
         match entry.header().entry_type() {
             EntryType::Directory => directories.push(entry),
             EntryType::Regular | EntryType::Link => {
-                ensure!(entry.unpack_in(folder)?, "invalid path {name:?}");
+                ensure!(entry.unpack_in(dir)?, "invalid path {name:?}");
             }
             // Windows requires a privilege for symbolic links.
             EntryType::Symlink if cfg!(unix) => {
-                ensure!(entry.unpack_in(folder)?, "invalid path {name:?}");
+                ensure!(entry.unpack_in(dir)?, "invalid path {name:?}");
             }
             _ => warnings.push(format!("skipped {name:?}, which is not a regular file")),
         }
     }
     // Directories come last, because they may be read-only.
     for mut directory in directories.into_iter().rev() {
-        ensure!(directory.unpack_in(folder)?, "invalid path of a directory");
+        ensure!(directory.unpack_in(dir)?, "invalid path of a directory");
     }
     // The node reports a late failure by aborting the response.
     io::copy(&mut archive.into_inner(), &mut io::sink())?;

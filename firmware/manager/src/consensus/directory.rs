@@ -11,14 +11,14 @@ use super::{
     lock_file::{self, LockFile},
     log::{
         Log, LogError,
-        segment::{self, sync_folder},
+        segment::{self, sync_directory},
     },
-    snapshot::{self, SnapshotFolder},
+    snapshot::{self, SnapshotDirectory},
     types::Position,
 };
 
-pub(super) const LOG_FOLDER: &str = "log";
-pub(super) const SNAPSHOT_FOLDER: &str = "snapshot";
+pub(super) const LOG_DIRECTORY: &str = "log";
+pub(super) const SNAPSHOT_DIRECTORY: &str = "snapshot";
 /// A marker that exists while this node receives the log from its beginning.
 pub(super) const FILLING_FILE: &str = "filling";
 /// Names a member of the forced new cluster for which the log was discarded. Without it, a former
@@ -31,25 +31,25 @@ const STAGING_EXTENSION: &str = "anew";
 /// The contents of an opened directory.
 pub(super) struct Opened {
     pub(super) log: Arc<Log>,
-    pub(super) snapshots: Arc<SnapshotFolder>,
+    pub(super) snapshots: Arc<SnapshotDirectory>,
     pub(super) image: Option<snapshot::Image>,
     /// Whether the log is still catching up; see [`voters`](super::voters).
     pub(super) is_filling: bool,
 }
 
-pub(super) fn open(folder: &Path, node: NodeId, key: &DiskKey) -> Result<Opened, StartError> {
-    let log = Log::open(&folder.join(LOG_FOLDER), node, key)?;
-    let (snapshots, image) = SnapshotFolder::open(&folder.join(SNAPSHOT_FOLDER), key)?;
+pub(super) fn open(directory: &Path, node: NodeId, key: &DiskKey) -> Result<Opened, StartError> {
+    let log = Log::open(&directory.join(LOG_DIRECTORY), node, key)?;
+    let (snapshots, image) = SnapshotDirectory::open(&directory.join(SNAPSHOT_DIRECTORY), key)?;
     let (purged, last) = log.ends();
     if !fit(purged, last, image.as_ref().and_then(|image| image.head.applied)) {
         return Err(StartError::Inconsistent);
     }
-    let path = folder.join(SUCCESSOR_FILE);
+    let path = directory.join(SUCCESSOR_FILE);
     if last.is_some() && is_there(&path)? {
         let removed = bramble_durable::remove_file(&path);
         removed.map_err(|source| LogError::File { action: "remove", path, source })?;
     }
-    let is_filling = is_there(&folder.join(FILLING_FILE))?;
+    let is_filling = is_there(&directory.join(FILLING_FILE))?;
     Ok(Opened { log: Arc::new(log), snapshots: Arc::new(snapshots), image, is_filling })
 }
 
@@ -67,9 +67,9 @@ pub(super) fn fit(
 }
 
 /// Whether the directory holds any entries, as opposed to only a vote.
-pub(super) fn holds_log(folder: &Path, node: NodeId, key: &DiskKey) -> Result<bool, StartError> {
-    let folder = folder.join(LOG_FOLDER);
-    Ok(is_there(&folder)? && Log::holds_items(&folder, node, key)?)
+pub(super) fn holds_log(directory: &Path, node: NodeId, key: &DiskKey) -> Result<bool, StartError> {
+    let directory = directory.join(LOG_DIRECTORY);
+    Ok(is_there(&directory)? && Log::holds_items(&directory, node, key)?)
 }
 
 /// Whether the path exists. An I/O error is not treated as absence.
@@ -79,88 +79,88 @@ pub(super) fn is_there(path: &Path) -> Result<bool, LogError> {
 }
 
 /// Reads the autolock file, if any, and cleans up after an interrupted re-encryption.
-pub(super) fn lock(folder: &Path) -> Result<Option<LockFile>, LogError> {
-    remove(&folder.with_extension(STAGING_EXTENSION))?;
-    lock_file::read(folder)
+pub(super) fn lock(directory: &Path) -> Result<Option<LockFile>, LogError> {
+    remove(&directory.with_extension(STAGING_EXTENSION))?;
+    lock_file::read(directory)
 }
 
 /// Atomically re-encrypts the log and snapshot and replaces or removes the autolock file. Both must
 /// be closed.
 pub(super) fn reencrypt(
-    folder: &Path,
+    directory: &Path,
     (old, new): &(DiskKey, DiskKey),
     lock: Option<&[u8]>,
 ) -> Result<(), StartError> {
-    let staging = folder.with_extension(STAGING_EXTENSION);
+    let staging = directory.with_extension(STAGING_EXTENSION);
     remove(&staging)?;
-    for part in [LOG_FOLDER, SNAPSHOT_FOLDER] {
-        for folder in [folder.join(part), staging.join(part)] {
-            let refused = |source| LogError::File { action: "make", path: folder.clone(), source };
-            fs::create_dir_all(&folder).map_err(refused)?;
+    for part in [LOG_DIRECTORY, SNAPSHOT_DIRECTORY] {
+        for directory in [directory.join(part), staging.join(part)] {
+            let refused = |source| LogError::File { action: "make", path: directory.clone(), source };
+            fs::create_dir_all(&directory).map_err(refused)?;
         }
     }
-    let parts = |part: &str| (folder.join(part), staging.join(part));
-    let ((log, new_log), (snapshot, new_snapshot)) = (parts(LOG_FOLDER), parts(SNAPSHOT_FOLDER));
+    let parts = |part: &str| (directory.join(part), staging.join(part));
+    let ((log, new_log), (snapshot, new_snapshot)) = (parts(LOG_DIRECTORY), parts(SNAPSHOT_DIRECTORY));
     segment::reencrypt(&log, &new_log, (old, new))?;
     snapshot::reencrypt(&snapshot, &new_snapshot, (old, new))?;
     if let Some(lock) = lock {
         lock_file::write(&staging, lock)?;
     }
     for made in [&new_log, &new_snapshot, &staging] {
-        sync_folder(made)?;
+        sync_directory(made)?;
     }
-    let refused = |source| LogError::File { action: "replace", path: folder.to_owned(), source };
-    let exchanged = renameat_with(CWD, staging.as_path(), CWD, folder, RenameFlags::EXCHANGE);
+    let refused = |source| LogError::File { action: "replace", path: directory.to_owned(), source };
+    let exchanged = renameat_with(CWD, staging.as_path(), CWD, directory, RenameFlags::EXCHANGE);
     exchanged.map_err(|error| refused(error.into()))?;
-    if let Some(above) = folder.parent() {
-        sync_folder(above)?;
+    if let Some(above) = directory.parent() {
+        sync_directory(above)?;
     }
     Ok(remove(&staging)?)
 }
 
 /// Removes a directory recursively if it exists.
-pub(super) fn remove(folder: &Path) -> Result<(), LogError> {
-    match fs::remove_dir_all(folder) {
+pub(super) fn remove(directory: &Path) -> Result<(), LogError> {
+    match fs::remove_dir_all(directory) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
-            Err(LogError::File { action: "remove", path: folder.to_owned(), source })
+            Err(LogError::File { action: "remove", path: directory.to_owned(), source })
         }
         _ => Ok(()),
     }
 }
 
 /// Deletes the log and snapshot but keeps the vote.
-pub(super) fn forget_log(folder: &Path, node: NodeId, key: &DiskKey) -> Result<(), LogError> {
+pub(super) fn forget_log(directory: &Path, node: NodeId, key: &DiskKey) -> Result<(), LogError> {
     // The log goes first, because a purged log cannot be opened without its snapshot.
-    Log::forget_items(&folder.join(LOG_FOLDER), node, key)?;
-    remove(&folder.join(SNAPSHOT_FOLDER))
+    Log::forget_items(&directory.join(LOG_DIRECTORY), node, key)?;
+    remove(&directory.join(SNAPSHOT_DIRECTORY))
 }
 
 /// Saves a snapshot that lies beyond the whole log, and closes the log. The next start purges it.
 pub(super) fn restart(
-    folder: &Path,
+    directory: &Path,
     opened: Opened,
     image: &snapshot::Image,
 ) -> Result<(), StartError> {
     opened.snapshots.save(image)?;
     if opened.is_filling {
-        let path = folder.join(FILLING_FILE);
-        end_filling(folder).map_err(|source| LogError::File { action: "remove", path, source })?;
+        let path = directory.join(FILLING_FILE);
+        end_filling(directory).map_err(|source| LogError::File { action: "remove", path, source })?;
     }
     // The mark must not return after a power cut: it would keep the only voter from campaigning.
-    Ok(sync_folder(folder)?)
+    Ok(sync_directory(directory)?)
 }
 
 /// Durably marks the log as catching up.
-pub(super) fn begin_filling(folder: &Path) -> Result<(), LogError> {
-    let path = folder.join(FILLING_FILE);
+pub(super) fn begin_filling(directory: &Path) -> Result<(), LogError> {
+    let path = directory.join(FILLING_FILE);
     let refused = |source| LogError::File { action: "make", path: path.clone(), source };
-    bramble_durable::create_dir_all(folder).map_err(refused)?;
+    bramble_durable::create_dir_all(directory).map_err(refused)?;
     bramble_durable::write(&path, b"").map_err(refused)
 }
 
 /// Removes the catch-up marker. If a power cut undoes this, it is simply repeated.
-pub(super) fn end_filling(folder: &Path) -> io::Result<()> {
-    fs::remove_file(folder.join(FILLING_FILE))
+pub(super) fn end_filling(directory: &Path) -> io::Result<()> {
+    fs::remove_file(directory.join(FILLING_FILE))
 }
 
 #[cfg(test)]
@@ -173,11 +173,11 @@ mod tests {
 
     #[test]
     fn an_inaccessible_log_is_neither_lost_nor_corrupt() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let log = folder.path().join(LOG_FOLDER);
+        let directory = tempfile::tempdir().expect("a directory");
+        let log = directory.path().join(LOG_DIRECTORY);
         std::os::unix::fs::symlink(&log, &log).expect("a link to itself");
         let key = DiskKey::derive(b"a board's");
-        let error = holds_log(folder.path(), NodeId::default(), &key);
+        let error = holds_log(directory.path(), NodeId::default(), &key);
         let error = error.expect_err("the log is inaccessible");
         assert!(!error.is_damage(), "{error}");
     }
