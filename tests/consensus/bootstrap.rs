@@ -4,89 +4,89 @@ use std::time::Instant;
 
 use bramble_manager::consensus::{BootstrapError, LogError, StartError};
 
-use crate::board::{Boards, bootstrap_command, missing, wait_until};
+use crate::test_node::{TestNodes, bootstrap_command, missing, wait_until};
 
 #[test]
 fn a_bootstrap_node_leads_commits_and_recovers_its_state() {
-    let mut boards = Boards::started(1);
-    assert!(boards.consensus(0).is_dormant());
-    assert!(!boards.directory(0).exists(), "a dormant node has nothing on its disk");
-    boards.bootstrap(0);
+    let mut nodes = TestNodes::started(1);
+    assert!(nodes.consensus(0).is_dormant());
+    assert!(!nodes.directory(0).exists(), "a dormant node has nothing on its disk");
+    nodes.bootstrap(0);
     let began = Instant::now();
     for service in 0..100 {
-        boards.create(0, service);
+        nodes.create(0, service);
     }
     let each = began.elapsed() / 100;
     println!("a commit of one board: {each:?}");
-    let before = boards.state(0);
-    boards.kill(0);
+    let before = nodes.state(0);
+    nodes.kill(0);
     let began = Instant::now();
-    boards.start(0);
-    wait_until("it leads again", || boards.leadership(0).is_leader_here);
+    nodes.start(0);
+    wait_until("it leads again", || nodes.leadership(0).is_leader_here);
     println!("led again after {:?}", began.elapsed());
-    assert_eq!(boards.state(0), before);
+    assert_eq!(nodes.state(0), before);
 }
 
 #[test]
 fn a_cluster_is_bootstrapped_once() {
-    let boards = Boards::started(1);
-    boards.bootstrap(0);
-    let again = futures_util::FutureExt::now_or_never(boards.consensus(0).bootstrap(vec![bootstrap_command(0)]));
+    let nodes = TestNodes::started(1);
+    nodes.bootstrap(0);
+    let again = futures_util::FutureExt::now_or_never(nodes.consensus(0).bootstrap(vec![bootstrap_command(0)]));
     assert!(matches!(again, Some(Err(BootstrapError::AlreadyMember))));
 }
 
 #[test]
 fn entry_timestamps_are_monotonic() {
-    let boards = Boards::started(1);
-    boards.bootstrap(0);
+    let nodes = TestNodes::started(1);
+    nodes.bootstrap(0);
     for service in 0..20 {
-        boards.create(0, service);
+        nodes.create(0, service);
     }
-    let state = boards.state(0);
+    let state = nodes.state(0);
     let mut times: Vec<_> =
         state.services().values().map(|service| (service.version, service.created_at)).collect();
     times.sort();
     assert!(times.is_sorted_by_key(|(_, at)| *at));
-    assert!(boards.consensus(0).now() >= times.last().expect("there are some").1);
+    assert!(nodes.consensus(0).now() >= times.last().expect("there are some").1);
 }
 
 #[test]
 fn a_node_that_leaves_erases_its_state() {
-    let boards = Boards::started(1);
-    boards.bootstrap(0);
-    boards.create(0, 1);
+    let nodes = TestNodes::started(1);
+    nodes.bootstrap(0);
+    nodes.create(0, 1);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.expect("a runtime").block_on(boards.consensus(0).leave()).expect("it leaves");
-    assert!(boards.consensus(0).is_dormant());
-    assert!(!boards.directory(0).exists());
-    assert!(boards.state(0).cluster().is_none());
-    boards.bootstrap(0);
-    assert_eq!(missing(&boards.state(0), [1]).len(), 1);
+    runtime.expect("a runtime").block_on(nodes.consensus(0).leave()).expect("it leaves");
+    assert!(nodes.consensus(0).is_dormant());
+    assert!(!nodes.directory(0).exists());
+    assert!(nodes.state(0).cluster().is_none());
+    nodes.bootstrap(0);
+    assert_eq!(missing(&nodes.state(0), [1]).len(), 1);
 }
 
 #[test]
 fn corruption_before_the_tail_stops_the_node_and_a_torn_tail_does_not() {
-    let mut boards = Boards::started(1);
-    boards.bootstrap(0);
+    let mut nodes = TestNodes::started(1);
+    nodes.bootstrap(0);
     for service in 0..10 {
-        boards.create(0, service);
+        nodes.create(0, service);
     }
-    boards.kill(0);
-    let path = boards.directory(0).join("log/0000000000000001.log");
+    nodes.kill(0);
+    let path = nodes.directory(0).join("log/0000000000000001.log");
     let sound = std::fs::read(&path).expect("the log");
     let end = sound.iter().rposition(|byte| *byte != 0).expect("not empty");
 
     let mut damaged = sound.clone();
     damaged[end / 2] ^= 0x10;
     std::fs::write(&path, &damaged).expect("written");
-    let refused = boards.try_start(0).expect_err("corruption is an error");
+    let refused = nodes.try_start(0).expect_err("corruption is an error");
     assert!(matches!(refused, StartError::Log(LogError::Damaged { .. })), "{refused}");
 
     let mut torn = sound.clone();
     torn[end - 3..].fill(0);
     std::fs::write(&path, &torn).expect("written");
-    boards.start(0);
-    wait_until("it leads again", || boards.leadership(0).is_leader_here);
+    nodes.start(0);
+    wait_until("it leads again", || nodes.leadership(0).is_leader_here);
     // The last frame held only the commit marker or the last service creation.
-    assert!(missing(&boards.state(0), 0..10).iter().all(|service| *service == 9));
+    assert!(missing(&nodes.state(0), 0..10).iter().all(|service| *service == 9));
 }

@@ -14,7 +14,7 @@ use std::{
 use bramble_manager::consensus::Consensus;
 use tokio::runtime::Handle;
 
-use crate::board::{Boards, creation, missing, node};
+use crate::test_node::{TestNodes, creation, missing, node};
 
 /// A node's consensus handle and runtime.
 type Door = (Consensus, Handle);
@@ -28,8 +28,8 @@ struct Office {
 }
 
 impl Office {
-    fn open(&self, boards: &Boards, number: usize) {
-        self.doors.lock().unwrap()[number] = Some(boards.door(number));
+    fn open(&self, nodes: &TestNodes, number: usize) {
+        self.doors.lock().unwrap()[number] = Some(nodes.door(number));
     }
 
     fn close(&self, number: usize) {
@@ -60,15 +60,15 @@ impl Office {
     }
 }
 
-fn clash(rounds: usize, mut strike: impl FnMut(&mut Boards, &Office, usize)) {
-    let mut boards = Boards::managing(3);
+fn clash(rounds: usize, mut strike: impl FnMut(&mut TestNodes, &Office, usize)) {
+    let mut nodes = TestNodes::managing(3);
     let office = Office {
         doors: Arc::new(Mutex::new(vec![None; 3])),
         acknowledged: Arc::default(),
         is_over: Arc::default(),
     };
-    for board in 0..3 {
-        office.open(&boards, board);
+    for node in 0..3 {
+        office.open(&nodes, node);
     }
     let writers: Vec<_> = (0..4)
         .map(|first| {
@@ -77,57 +77,57 @@ fn clash(rounds: usize, mut strike: impl FnMut(&mut Boards, &Office, usize)) {
         })
         .collect();
     for round in 0..rounds {
-        strike(&mut boards, &office, round);
+        strike(&mut nodes, &office, round);
     }
     office.is_over.store(true, Ordering::Relaxed);
     for writer in writers {
         writer.join().expect("no writer panics");
     }
-    boards.await_leader();
+    nodes.await_leader();
     let acknowledged = office.acknowledged.lock().unwrap().clone();
     println!("{} writes were acknowledged", acknowledged.len());
     assert!(acknowledged.len() > 50, "{} writes are too few for a valid test", acknowledged.len());
-    let state = boards.await_agreement(0..3);
+    let state = nodes.await_agreement(0..3);
     assert_eq!(missing(&state, acknowledged), BTreeSet::new(), "acknowledged and lost");
 }
 
 #[test]
 fn no_acknowledged_write_is_lost_when_nodes_are_killed() {
-    clash(8, |boards, office, round| {
+    clash(8, |nodes, office, round| {
         thread::sleep(Duration::from_millis(700));
         // Rotate between the leader and the followers.
-        let victim = boards.leader().map_or(round % 3, |leader| (leader + round) % 3);
+        let victim = nodes.leader().map_or(round % 3, |leader| (leader + round) % 3);
         office.close(victim);
-        boards.kill(victim);
+        nodes.kill(victim);
         thread::sleep(Duration::from_millis(500 + 150 * (round as u64 % 4)));
-        boards.start(victim);
-        office.open(boards, victim);
+        nodes.start(victim);
+        office.open(nodes, victim);
     });
 }
 
 #[test]
 fn no_acknowledged_write_is_lost_when_links_fail() {
-    clash(6, |boards, _, round| {
+    clash(6, |nodes, _, round| {
         thread::sleep(Duration::from_millis(700));
-        let victim = boards.leader().map_or(round % 3, |leader| (leader + round / 2) % 3);
-        boards.fabric.cut(node(victim));
+        let victim = nodes.leader().map_or(round % 3, |leader| (leader + round / 2) % 3);
+        nodes.fabric.cut(node(victim));
         thread::sleep(Duration::from_millis(1_500));
-        boards.fabric.heal(node(victim));
+        nodes.fabric.heal(node(victim));
     });
 }
 
 #[test]
 fn no_acknowledged_write_is_lost_when_all_nodes_lose_power_at_once() {
-    clash(3, |boards, office, _| {
+    clash(3, |nodes, office, _| {
         thread::sleep(Duration::from_millis(800));
-        for board in 0..3 {
-            office.close(board);
-            boards.kill(board);
+        for node in 0..3 {
+            office.close(node);
+            nodes.kill(node);
         }
-        for board in 0..3 {
-            boards.start(board);
-            office.open(boards, board);
+        for node in 0..3 {
+            nodes.start(node);
+            office.open(nodes, node);
         }
-        boards.await_leader();
+        nodes.await_leader();
     });
 }

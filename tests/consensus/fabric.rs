@@ -26,7 +26,7 @@ const HELD_BACK: Duration = Duration::from_millis(120);
 /// The links between nodes.
 #[derive(Clone, Default)]
 pub struct Fabric {
-    boards: Arc<Mutex<BTreeMap<NodeId, (Consensus, Handle)>>>,
+    nodes: Arc<Mutex<BTreeMap<NodeId, (Consensus, Handle)>>>,
     cut: Arc<watch::Sender<BTreeSet<NodeId>>>,
     slow: Arc<Mutex<BTreeMap<NodeId, Duration>>>,
     parted: Arc<Mutex<Vec<[NodeId; 2]>>>,
@@ -36,12 +36,12 @@ pub struct Fabric {
 impl Fabric {
     /// Connects a node to the network.
     pub fn plug(&self, consensus: Consensus, runtime: Handle) {
-        self.boards.lock().unwrap().insert(consensus.node(), (consensus, runtime));
+        self.nodes.lock().unwrap().insert(consensus.node(), (consensus, runtime));
     }
 
     /// Removes a dead node, which breaks its connections.
     pub fn unplug(&self, node: NodeId) {
-        self.boards.lock().unwrap().remove(&node);
+        self.nodes.lock().unwrap().remove(&node);
     }
 
     /// Silently stalls all of a node's traffic.
@@ -92,16 +92,16 @@ impl Fabric {
         })
     }
 
-    /// Whether either end of a link is in `boards`.
-    fn is_at(boards: &BTreeSet<NodeId>, from: NodeId, to: NodeId) -> bool {
-        boards.contains(&from) || boards.contains(&to)
+    /// Whether either end of a link is in `nodes`.
+    fn is_at(nodes: &BTreeSet<NodeId>, from: NodeId, to: NodeId) -> bool {
+        nodes.contains(&from) || nodes.contains(&to)
     }
 
     async fn connect(&self, from: NodeId, to: NodeId) -> io::Result<BoxedStream> {
         let mut cut = self.cut.subscribe();
         // A cut link never responds, so the dialler times out.
         let _ = cut.wait_for(|cut| !Self::is_at(cut, from, to)).await;
-        let Some((consensus, runtime)) = self.boards.lock().unwrap().get(&to).cloned() else {
+        let Some((consensus, runtime)) = self.nodes.lock().unwrap().get(&to).cloned() else {
             return Err(io::ErrorKind::ConnectionRefused.into());
         };
         let (mine, near) = tokio::io::duplex(PIPE);

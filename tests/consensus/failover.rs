@@ -2,95 +2,95 @@
 
 use std::time::{Duration, Instant};
 
-use crate::board::{Boards, missing, node, wait_until};
+use crate::test_node::{TestNodes, missing, node, wait_until};
 
 #[test]
 fn a_killed_leader_is_replaced_and_rejoins_as_a_follower() {
-    let mut boards = Boards::managing(3);
+    let mut nodes = TestNodes::managing(3);
     for service in 0..20 {
-        boards.create(service % 3, service);
+        nodes.create(service % 3, service);
     }
-    let leader = boards.await_leader();
-    let term = boards.leadership(leader).term;
-    boards.kill(leader);
+    let leader = nodes.await_leader();
+    let term = nodes.leadership(leader).term;
+    nodes.kill(leader);
     let began = Instant::now();
-    let successor = boards.await_leader();
+    let successor = nodes.await_leader();
     println!("a killed leader was replaced after {:?}", began.elapsed());
-    let seen = boards.leadership(successor);
+    let seen = nodes.leadership(successor);
     assert!(seen.term > term);
     assert_eq!(seen.former_leader, Some(node(leader)));
-    assert!(missing(&boards.state(successor), 0..20).is_empty());
-    boards.create(successor, 20);
-    boards.start(leader);
-    boards.await_all([leader], "it follows", |_, it| it.leader == Some(node(successor)));
-    let state = boards.await_agreement(0..3);
+    assert!(missing(&nodes.state(successor), 0..20).is_empty());
+    nodes.create(successor, 20);
+    nodes.start(leader);
+    nodes.await_all([leader], "it follows", |_, it| it.leader == Some(node(successor)));
+    let state = nodes.await_agreement(0..3);
     assert!(missing(&state, 0..21).is_empty());
 }
 
 #[test]
 fn a_disconnected_leader_steps_down_and_is_replaced() {
-    let boards = Boards::managing(3);
-    let leader = boards.await_leader();
-    boards.fabric.cut(node(leader));
+    let nodes = TestNodes::managing(3);
+    let leader = nodes.await_leader();
+    nodes.fabric.cut(node(leader));
     let began = Instant::now();
-    wait_until("the old leader steps down", || !boards.leadership(leader).is_leader_here);
+    wait_until("the old leader steps down", || !nodes.leadership(leader).is_leader_here);
     println!("the cut leader stopped leading after {:?}", began.elapsed());
-    wait_until("there is another", || boards.leader().is_some_and(|it| it != leader));
+    wait_until("there is another", || nodes.leader().is_some_and(|it| it != leader));
     println!("a cut leader was replaced after {:?}", began.elapsed());
-    let successor = boards.await_leader();
-    boards.create(successor, 1);
-    boards.fabric.heal(node(leader));
+    let successor = nodes.await_leader();
+    nodes.create(successor, 1);
+    nodes.fabric.heal(node(leader));
     let began = Instant::now();
-    boards.await_all([leader], "it follows", |_, it| it.leader == Some(node(successor)));
+    nodes.await_all([leader], "it follows", |_, it| it.leader == Some(node(successor)));
     println!("the healed board followed after {:?}", began.elapsed());
-    assert!(missing(&boards.await_agreement(0..3), [1]).is_empty());
+    assert!(missing(&nodes.await_agreement(0..3), [1]).is_empty());
     // Write through the node that rejoined.
-    boards.create(leader, 2);
+    nodes.create(leader, 2);
 }
 
 #[test]
 fn ten_leaders_in_a_row_are_replaced() {
-    let mut boards = Boards::managing(3);
+    let mut nodes = TestNodes::managing(3);
     let mut slowest = Duration::ZERO;
     for round in 0..10 {
-        let leader = boards.await_leader();
-        boards.kill(leader);
+        let leader = nodes.await_leader();
+        nodes.kill(leader);
         let began = Instant::now();
-        let successor = boards.await_leader();
+        let successor = nodes.await_leader();
         slowest = slowest.max(began.elapsed());
-        boards.create(successor, round);
-        boards.start(leader);
-        boards.await_all([leader], "it follows", |_, it| it.leader.is_some());
-        boards.await_agreement(0..3);
+        nodes.create(successor, round);
+        nodes.start(leader);
+        nodes.await_all([leader], "it follows", |_, it| it.leader.is_some());
+        nodes.await_agreement(0..3);
     }
     println!("the slowest of ten elections took {slowest:?}");
 }
 
 #[test]
 fn a_follower_that_was_cut_off_does_not_disturb_the_leader() {
-    let boards = Boards::managing(3);
-    let leader = boards.await_leader();
-    let term = boards.leadership(leader).term;
+    let nodes = TestNodes::managing(3);
+    let leader = nodes.await_leader();
+    let term = nodes.leadership(leader).term;
     let follower = (leader + 1) % 3;
-    boards.fabric.cut(node(follower));
+    nodes.fabric.cut(node(follower));
     std::thread::sleep(Duration::from_secs(3));
-    boards.create(leader, 1);
-    boards.fabric.heal(node(follower));
-    boards.await_all([follower], "it follows", |_, it| it.leader == Some(node(leader)));
-    boards.await_agreement(0..3);
+    nodes.create(leader, 1);
+    nodes.fabric.heal(node(follower));
+    nodes.await_all([follower], "it follows", |_, it| it.leader == Some(node(leader)));
+    nodes.await_agreement(0..3);
     std::thread::sleep(Duration::from_secs(1));
-    let seen = boards.leadership(leader);
+    let seen = nodes.leadership(leader);
     assert!(seen.is_leader_here && seen.term == term, "{seen:?}");
 }
 
 #[test]
 fn three_nodes_replicate_a_write_sent_to_any_of_them() {
-    let boards = Boards::managing(3);
-    let leader = boards.await_leader();
+    let nodes = TestNodes::managing(3);
+    let leader = nodes.await_leader();
     for through in [leader, (leader + 1) % 3] {
         let began = Instant::now();
         for service in 0..100 {
-            boards.create(through, through * 100 + service);
+            nodes.create(through, through * 100 + service);
         }
         let each = began.elapsed() / 100;
         let how = if through == leader { "through the leader" } else { "through a follower" };
@@ -100,19 +100,19 @@ fn three_nodes_replicate_a_write_sent_to_any_of_them() {
 
 #[test]
 fn a_graceful_leader_shutdown_leaves_no_leadership_gap() {
-    let mut boards = Boards::managing(3);
-    let leader = boards.await_leader();
-    boards.create(leader, 1);
-    boards.shut_down(leader);
+    let mut nodes = TestNodes::managing(3);
+    let leader = nodes.await_leader();
+    nodes.create(leader, 1);
+    nodes.shut_down(leader);
     let began = Instant::now();
-    let successor = boards.await_leader();
+    let successor = nodes.await_leader();
     let in_order = began.elapsed();
-    boards.create(successor, 2);
-    boards.start(leader);
-    assert!(missing(&boards.await_agreement(0..3), [1, 2]).is_empty());
-    boards.kill(successor);
+    nodes.create(successor, 2);
+    nodes.start(leader);
+    assert!(missing(&nodes.await_agreement(0..3), [1, 2]).is_empty());
+    nodes.kill(successor);
     let began = Instant::now();
-    boards.await_leader();
+    nodes.await_leader();
     let killed = began.elapsed();
     println!("replaced after a shutdown: {in_order:?}, after a kill: {killed:?}");
     assert!(in_order < killed, "the handover needs no election timeout");
@@ -120,24 +120,24 @@ fn a_graceful_leader_shutdown_leaves_no_leadership_gap() {
 
 #[test]
 fn nodes_keep_their_leader_when_latency_exceeds_the_heartbeat_interval() {
-    let boards = Boards::managing(3);
-    (0..3).for_each(|board| boards.fabric.delay(node(board), Duration::from_millis(60)));
+    let nodes = TestNodes::managing(3);
+    (0..3).for_each(|member| nodes.fabric.delay(node(member), Duration::from_millis(60)));
     wait_until("the leader is stable for 3 s", || {
-        let leader = boards.await_leader();
+        let leader = nodes.await_leader();
         (0..30).all(|_| {
             std::thread::sleep(Duration::from_millis(100));
-            boards.leadership(leader).is_leader_here
+            nodes.leadership(leader).is_leader_here
         })
     });
 }
 
 #[test]
 fn a_leader_that_reaches_one_of_four_followers_does_not_block_its_vote() {
-    let mut boards = Boards::managing(5);
-    let leader = boards.await_leader();
+    let mut nodes = TestNodes::managing(5);
+    let leader = nodes.await_leader();
     let other = |number: usize| (leader + number) % 5;
-    boards.kill(other(1));
-    boards.fabric.part(node(leader), node(other(2)));
-    boards.fabric.part(node(leader), node(other(3)));
-    wait_until("there is another", || boards.leader().is_some_and(|it| it != leader));
+    nodes.kill(other(1));
+    nodes.fabric.part(node(leader), node(other(2)));
+    nodes.fabric.part(node(leader), node(other(3)));
+    wait_until("there is another", || nodes.leader().is_some_and(|it| it != leader));
 }

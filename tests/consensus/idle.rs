@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use crate::board::Boards;
+use crate::test_node::TestNodes;
 
 /// Every file below a directory, with its contents and modification time.
 fn files(directory: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
@@ -26,14 +26,14 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
 
 #[test]
 fn an_idle_cluster_writes_nothing() {
-    let boards = Boards::managing(3);
-    let leader = boards.await_leader();
-    boards.create(leader, 1);
-    boards.await_agreement(0..3);
-    let before: Vec<_> = (0..3).map(|board| files(&boards.directory(board))).collect();
+    let nodes = TestNodes::managing(3);
+    let leader = nodes.await_leader();
+    nodes.create(leader, 1);
+    nodes.await_agreement(0..3);
+    let before: Vec<_> = (0..3).map(|node| files(&nodes.directory(node))).collect();
     std::thread::sleep(Duration::from_secs(5));
-    for (board, before) in before.into_iter().enumerate() {
-        assert!(files(&boards.directory(board)) == before, "node {board} wrote");
+    for (node, before) in before.into_iter().enumerate() {
+        assert!(files(&nodes.directory(node)) == before, "node {node} wrote");
     }
-    assert_eq!(boards.leader(), Some(leader), "the leader is unchanged");
+    assert_eq!(nodes.leader(), Some(leader), "the leader is unchanged");
 }

@@ -1,7 +1,7 @@
 //! Runs Raft on several nodes in one process. Connections are pipes that can be cut, each node has
 //! its own runtime that can be killed, and the disks are real.
 
-mod board;
+mod test_node;
 mod clash;
 mod disk;
 mod fabric;

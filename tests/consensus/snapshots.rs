@@ -2,7 +2,7 @@
 
 use bramble_cluster::{Command, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, JoinSecrets, limits};
 
-use crate::board::{Boards, missing, wait_until};
+use crate::test_node::{TestNodes, missing, wait_until};
 
 fn rotation(number: u16) -> Command {
     let mut worker = [0; 16];
@@ -11,9 +11,9 @@ fn rotation(number: u16) -> Command {
 }
 
 /// Concurrently writes enough entries to trigger a snapshot and a purge.
-pub(crate) fn write_much(boards: &Boards, through: usize) {
+pub(crate) fn write_much(nodes: &TestNodes, through: usize) {
     for batch in 0..60_u16 {
-        let consensus = boards.consensus(through);
+        let consensus = nodes.consensus(through);
         let proposals =
             (0..50).map(|number| consensus.propose(vec![rotation(batch * 50 + number)]));
         let all = futures_util::future::join_all(proposals);
@@ -22,40 +22,40 @@ pub(crate) fn write_much(boards: &Boards, through: usize) {
             outcomes.expect("it is committed").pop().expect("an outcome").expect("it is applied");
         }
     }
-    let path = boards.directory(through).join("snapshot/snapshot");
+    let path = nodes.directory(through).join("snapshot/snapshot");
     wait_until("there is a snapshot", || path.exists());
 }
 
 #[test]
 fn a_new_member_gets_the_snapshot_and_the_rest_of_the_log() {
-    let mut boards = Boards::started(2);
-    boards.bootstrap(0);
+    let mut nodes = TestNodes::started(2);
+    nodes.bootstrap(0);
     for service in 0..300 {
-        boards.create(0, service);
+        nodes.create(0, service);
     }
-    write_much(&boards, 0);
-    boards.create(0, 300);
-    boards.change_voters(0, 0..2).expect("the voters changed");
-    let state = boards.await_agreement(0..2);
+    write_much(&nodes, 0);
+    nodes.create(0, 300);
+    nodes.change_voters(0, 0..2).expect("the voters changed");
+    let state = nodes.await_agreement(0..2);
     assert!(missing(&state, 0..301).is_empty());
-    assert!(boards.directory(1).join("snapshot/snapshot").exists(), "a snapshot was installed");
+    assert!(nodes.directory(1).join("snapshot/snapshot").exists(), "a snapshot was installed");
     // Both nodes can restart from their stored state.
-    boards.create(1, 301);
-    for board in 0..2 {
-        boards.kill(board);
+    nodes.create(1, 301);
+    for node in 0..2 {
+        nodes.kill(node);
     }
-    for board in 0..2 {
-        boards.start(board);
+    for node in 0..2 {
+        nodes.start(node);
     }
-    boards.await_leader();
-    assert!(missing(&boards.await_agreement(0..2), 0..302).is_empty());
+    nodes.await_leader();
+    assert!(missing(&nodes.await_agreement(0..2), 0..302).is_empty());
 }
 
 /// moby/moby#52441: managers that joined a large cluster received corrupt state.
 #[test]
 fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
-    let boards = Boards::started(2);
-    boards.bootstrap(0);
+    let nodes = TestNodes::started(2);
+    nodes.bootstrap(0);
     for number in 1..=6_u8 {
         let content: Vec<u8> = (number..=251).cycle().take(limits::CONFIG_BYTES).collect();
         let spec = Box::new(SecretOrConfigSpec {
@@ -66,39 +66,39 @@ fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
             has_templates: false,
         });
         let id = SecretOrConfigId::from_random(number.into());
-        let outcome = boards.propose(0, Command::CreateSecretOrConfig { id, spec });
+        let outcome = nodes.propose(0, Command::CreateSecretOrConfig { id, spec });
         outcome.expect("it is committed").expect("it is applied");
     }
-    write_much(&boards, 0);
-    boards.change_voters(0, 0..2).expect("the voters changed");
-    boards.await_agreement(0..2);
-    let snapshot = std::fs::metadata(boards.directory(1).join("snapshot/snapshot"));
+    write_much(&nodes, 0);
+    nodes.change_voters(0, 0..2).expect("the voters changed");
+    nodes.await_agreement(0..2);
+    let snapshot = std::fs::metadata(nodes.directory(1).join("snapshot/snapshot"));
     assert!(snapshot.expect("a snapshot was installed").len() > 6_000_000);
-    assert_eq!(boards.state(1).secrets_and_configs(), boards.state(0).secrets_and_configs());
+    assert_eq!(nodes.state(1).secrets_and_configs(), nodes.state(0).secrets_and_configs());
 }
 
 #[test]
 fn a_corrupt_snapshot_stops_the_node() {
-    let mut boards = Boards::started(1);
-    boards.bootstrap(0);
-    write_much(&boards, 0);
-    boards.kill(0);
-    let path = boards.directory(0).join("snapshot/snapshot");
+    let mut nodes = TestNodes::started(1);
+    nodes.bootstrap(0);
+    write_much(&nodes, 0);
+    nodes.kill(0);
+    let path = nodes.directory(0).join("snapshot/snapshot");
     let mut bytes = std::fs::read(&path).expect("the snapshot");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&path, &bytes).expect("written");
-    let refused = boards.try_start(0).expect_err("corruption is an error");
+    let refused = nodes.try_start(0).expect_err("corruption is an error");
     assert_eq!(refused.to_string(), "cannot open the Raft snapshot");
 }
 
 #[test]
 fn a_missing_snapshot_is_corruption_rather_than_a_transient_error() {
-    let mut boards = Boards::started(1);
-    boards.bootstrap(0);
-    write_much(&boards, 0);
-    boards.shut_down(0);
-    std::fs::remove_dir_all(boards.directory(0).join("snapshot")).expect("removed");
-    let refused = boards.try_start(0).expect_err("the log cannot replace the snapshot");
+    let mut nodes = TestNodes::started(1);
+    nodes.bootstrap(0);
+    write_much(&nodes, 0);
+    nodes.shut_down(0);
+    std::fs::remove_dir_all(nodes.directory(0).join("snapshot")).expect("removed");
+    let refused = nodes.try_start(0).expect_err("the log cannot replace the snapshot");
     assert!(refused.is_damage(), "{refused}");
 }

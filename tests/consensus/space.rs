@@ -10,7 +10,7 @@ use std::{
 use bramble_cluster::{Command as Change, NodeDescription};
 use bramble_manager::consensus::ProposeError;
 
-use crate::board::{Boards, creation, missing, node, service_id, wait_until};
+use crate::test_node::{TestNodes, creation, missing, node, service_id, wait_until};
 
 /// A file system that is unmounted on drop.
 struct Disk(PathBuf);
@@ -66,126 +66,126 @@ fn fill(directory: &Path) -> PathBuf {
 
 #[test]
 fn a_full_disk_rejects_writes_with_a_clear_error_until_space_is_freed() {
-    let mut boards = Boards::started(1);
-    let directory = boards.directory(0);
+    let mut nodes = TestNodes::started(1);
+    let directory = nodes.directory(0);
     let _disk = Disk::small(&directory);
-    boards.bootstrap(0);
-    boards.create(0, 1);
+    nodes.bootstrap(0);
+    nodes.create(0, 1);
     let filler = directory.join("filler");
     fs::write(&filler, vec![7; 10 * 1024 * 1024]).expect("space is allocated");
     // Free space is cached for a second.
     let full = ProposeError::DiskFull { node: node(0) };
-    wait_until("it is noticed", || boards.propose(0, creation(0)) == Err(full.clone()));
+    wait_until("it is noticed", || nodes.propose(0, creation(0)) == Err(full.clone()));
     let text = full.to_string();
     assert!(text.starts_with("the disk of node 0000000000000000000000000 is full"), "{text}");
-    assert!(boards.leadership(0).is_leader_here, "it remains the leader");
+    assert!(nodes.leadership(0).is_leader_here, "it remains the leader");
     // A restart needs no free space.
     let rest = fill(&directory);
-    boards.kill(0);
-    boards.start(0);
-    wait_until("it leads again", || boards.leadership(0).is_leader_here);
-    assert!(missing(&boards.state(0), [1]).is_empty());
+    nodes.kill(0);
+    nodes.start(0);
+    wait_until("it leads again", || nodes.leadership(0).is_leader_here);
+    assert!(missing(&nodes.state(0), [1]).is_empty());
     fs::remove_file(&filler).expect("there is free space again");
     fs::remove_file(rest).expect("there is free space again");
-    wait_until("it is noticed", || boards.propose(0, creation(2)).is_ok());
-    boards.kill(0);
+    wait_until("it is noticed", || nodes.propose(0, creation(2)).is_ok());
+    nodes.kill(0);
 }
 
 #[test]
 fn a_leader_with_a_full_disk_transfers_leadership_transparently() {
-    let mut boards = Boards::started(3);
-    let directory = boards.directory(0);
+    let mut nodes = TestNodes::started(3);
+    let directory = nodes.directory(0);
     let _disk = Disk::small(&directory);
-    boards.bootstrap(0);
-    boards.change_voters(0, 0..3).expect("the voters changed");
-    boards.create(0, 1);
+    nodes.bootstrap(0);
+    nodes.change_voters(0, 0..3).expect("the voters changed");
+    nodes.create(0, 1);
     fill(&directory);
-    boards.await_all(0..3, "another leads", |_, seen| {
+    nodes.await_all(0..3, "another leads", |_, seen| {
         seen.leader.is_some_and(|leader| leader != node(0))
     });
-    let leader = boards.await_leader();
-    boards.create(0, 2);
-    assert!(missing(&boards.await_agreement(0..3), 1..3).is_empty(), "the full node follows");
-    assert_eq!(boards.await_leader(), leader, "it remains the leader");
-    boards.kill(0);
+    let leader = nodes.await_leader();
+    nodes.create(0, 2);
+    assert!(missing(&nodes.await_agreement(0..3), 1..3).is_empty(), "the full node follows");
+    assert_eq!(nodes.await_leader(), leader, "it remains the leader");
+    nodes.kill(0);
 }
 
 #[test]
 fn removals_and_failover_work_with_every_disk_full() {
-    let mut boards = Boards::started(3);
-    let _disks: Vec<Disk> = (0..3).map(|number| Disk::small(&boards.directory(number))).collect();
-    boards.bootstrap(0);
-    boards.change_voters(0, 0..3).expect("the voters changed");
+    let mut nodes = TestNodes::started(3);
+    let _disks: Vec<Disk> = (0..3).map(|number| Disk::small(&nodes.directory(number))).collect();
+    nodes.bootstrap(0);
+    nodes.change_voters(0, 0..3).expect("the voters changed");
     for service in 0..4 {
-        boards.create(0, service);
+        nodes.create(0, service);
     }
     for number in 0..3 {
-        fill(&boards.directory(number));
+        fill(&nodes.directory(number));
     }
     wait_until("it is noticed", || {
-        matches!(boards.propose(1, creation(9)), Err(ProposeError::DiskFull { .. }))
+        matches!(nodes.propose(1, creation(9)), Err(ProposeError::DiskFull { .. }))
     });
-    let remove = |boards: &Boards, through: usize, service: usize| {
+    let remove = |nodes: &TestNodes, through: usize, service: usize| {
         let removal = Change::RemoveService { id: service_id(service) };
-        boards.propose(through, removal).expect("it is committed").expect("it is applied");
+        nodes.propose(through, removal).expect("it is committed").expect("it is applied");
     };
-    remove(&boards, 1, 0);
-    let lost = boards.await_leader();
-    boards.kill(lost);
-    let next = boards.await_leader();
-    remove(&boards, next, 1);
-    boards.start(lost);
-    remove(&boards, lost, 2);
-    assert_eq!(missing(&boards.await_agreement(0..3), 0..4), [0, 1, 2].into());
-    (0..3).for_each(|number| boards.kill(number));
+    remove(&nodes, 1, 0);
+    let lost = nodes.await_leader();
+    nodes.kill(lost);
+    let next = nodes.await_leader();
+    remove(&nodes, next, 1);
+    nodes.start(lost);
+    remove(&nodes, lost, 2);
+    assert_eq!(missing(&nodes.await_agreement(0..3), 0..4), [0, 1, 2].into());
+    (0..3).for_each(|number| nodes.kill(number));
 }
 
 #[test]
 fn a_log_uses_its_reserve_and_reallocates_it_when_space_is_freed() {
-    let mut boards = Boards::started(1);
-    let directory = boards.directory(0);
+    let mut nodes = TestNodes::started(1);
+    let directory = nodes.directory(0);
     let _disk = Disk::small(&directory);
-    boards.bootstrap(0);
+    nodes.bootstrap(0);
     let filler = fill(&directory);
     // Node descriptions are still accepted. Each is 64 KiB, and the disk has no space for any.
-    let describe = |boards: &Boards, time: usize| {
+    let describe = |nodes: &TestNodes, time: usize| {
         let label = |number| (format!("{number}"), format!("{time:04096}"));
         let engine_labels = (0..16).map(label).collect();
         let description = NodeDescription { engine_labels, ..NodeDescription::default() };
-        boards.propose(0, Change::DescribeNode { id: node(0), description })
+        nodes.propose(0, Change::DescribeNode { id: node(0), description })
     };
     let full = ProposeError::DiskFull { node: node(0) };
-    let is_agreed = |time: &usize| describe(&boards, *time).is_ok_and(|outcome| outcome.is_ok());
+    let is_agreed = |time: &usize| describe(&nodes, *time).is_ok_and(|outcome| outcome.is_ok());
     let agreed = (0..1_000).take_while(is_agreed).count();
     assert!((40..80).contains(&agreed), "{agreed}");
-    assert_eq!(describe(&boards, 0), Err(full.clone()));
-    boards.kill(0);
-    boards.start(0);
-    wait_until("it leads again", || boards.leadership(0).is_leader_here);
-    assert_eq!(describe(&boards, 0), Err(full));
+    assert_eq!(describe(&nodes, 0), Err(full.clone()));
+    nodes.kill(0);
+    nodes.start(0);
+    wait_until("it leads again", || nodes.leadership(0).is_leader_here);
+    assert_eq!(describe(&nodes, 0), Err(full));
     fs::remove_file(filler).expect("there is free space again");
     for time in 0..agreed {
-        describe(&boards, time).expect("it is committed").expect("it is applied");
+        describe(&nodes, time).expect("it is committed").expect("it is applied");
     }
-    boards.kill(0);
+    nodes.kill(0);
 }
 
 #[test]
 fn a_commit_writes_little_more_than_a_block() {
     const COMMITS: usize = 500;
-    let mut boards = Boards::started(1);
-    let directory = boards.directory(0);
+    let mut nodes = TestNodes::started(1);
+    let directory = nodes.directory(0);
     let disk = Disk::ext4(&directory, &directory.with_extension("image"));
-    boards.bootstrap(0);
+    nodes.bootstrap(0);
     let settle = || drop(Command::new("sync").arg("--file-system").arg(&directory).status());
     settle();
     let before = disk.written();
     for service in 0..COMMITS {
-        boards.create(0, service);
+        nodes.create(0, service);
     }
     settle();
     let each = (disk.written() - before) / COMMITS as u64;
     println!("{each} bytes a commit reach the disk");
     assert!(each < 8 * 1024, "{each} bytes");
-    boards.kill(0);
+    nodes.kill(0);
 }

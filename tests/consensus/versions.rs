@@ -17,7 +17,7 @@ use bramble_cluster::{
 };
 use bramble_manager::DiskKey;
 
-use crate::board::{Boards, creation, missing, node};
+use crate::test_node::{TestNodes, creation, missing, node};
 
 /// The largest variant number that is encoded in one byte. No release has that many commands.
 const UNKNOWN_VARIANT: u8 = 0x7f;
@@ -41,11 +41,11 @@ fn description(number: usize, capabilities: SchemaCapabilities) -> NodeDescripti
     NodeDescription { hostname: format!("board-{number}"), capabilities, ..Default::default() }
 }
 
-fn commit(cluster: &Boards, command: Command) {
+fn commit(cluster: &TestNodes, command: Command) {
     cluster.propose(0, command).expect("committed").expect("applied");
 }
 
-fn set_state(cluster: &Boards, number: usize, state: NodeState) {
+fn set_state(cluster: &TestNodes, number: usize, state: NodeState) {
     let (id, version, message) = (node(number), Version(0), String::new());
     commit(cluster, Command::SetNodeState { id, version, state, message });
 }
@@ -86,7 +86,7 @@ fn make_unknown_in_log(path: &Path, key: &DiskKey, command: &Command) {
 
 #[test]
 fn a_command_is_rejected_until_every_ready_node_supports_it() {
-    let cluster = Boards::managing(3);
+    let cluster = TestNodes::managing(3);
     let (manager, worker) = (2, 3);
     for number in [manager, worker] {
         let admission = NodeAdmission {
@@ -116,7 +116,7 @@ fn a_command_is_rejected_until_every_ready_node_supports_it() {
 
 #[test]
 fn a_node_leaves_a_log_with_an_unknown_command_unchanged_and_rejoins_after_an_update() {
-    let mut cluster = Boards::managing(3);
+    let mut cluster = TestNodes::managing(3);
     cluster.create(0, 1);
     cluster.await_agreement(0..3);
     cluster.shut_down(2);
@@ -142,7 +142,7 @@ fn a_node_leaves_a_log_with_an_unknown_command_unchanged_and_rejoins_after_an_up
 
 #[test]
 fn a_follower_applies_nothing_after_an_unknown_command_until_it_is_updated() {
-    let cluster = Boards::managing(3);
+    let cluster = TestNodes::managing(3);
     cluster.fabric.set_unknown_command(node(2), Some(creation(1)));
     cluster.create(0, 1);
     cluster.create(0, 2);
@@ -155,7 +155,7 @@ fn a_follower_applies_nothing_after_an_unknown_command_until_it_is_updated() {
 
 #[test]
 fn a_leader_rejects_a_forwarded_command_that_it_does_not_know() {
-    let cluster = Boards::managing(3);
+    let cluster = TestNodes::managing(3);
     cluster.fabric.set_unknown_command(node(0), Some(creation(1)));
     let outcome = cluster.propose(1, creation(1)).expect("a response");
     assert!(matches!(&outcome, Err(Rejection::Outdated { board, .. }) if board == "board-0"));

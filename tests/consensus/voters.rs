@@ -7,35 +7,35 @@ use std::{
 
 use bramble_manager::consensus::{ELECTION, VotersError};
 
-use crate::board::{Boards, creation, missing, node, wait_until};
+use crate::test_node::{TestNodes, creation, missing, node, wait_until};
 
 #[test]
 fn a_removed_voter_erases_its_log_and_can_rejoin() {
-    let boards = Boards::managing(3);
-    let leader = boards.await_leader();
-    boards.create(leader, 1);
+    let nodes = TestNodes::managing(3);
+    let leader = nodes.await_leader();
+    nodes.create(leader, 1);
     let demoted = (leader + 1) % 3;
     let others: Vec<usize> = (0..3).filter(|it| *it != demoted).collect();
-    boards.change_voters(leader, others.clone()).expect("the voters changed");
-    wait_until("it is dormant", || boards.consensus(demoted).is_dormant());
-    wait_until("it has erased its log", || boards.state(demoted).cluster().is_none());
-    assert!(!boards.directory(demoted).join("snapshot").exists());
-    let kept: u64 = fs::read_dir(boards.directory(demoted).join("log"))
+    nodes.change_voters(leader, others.clone()).expect("the voters changed");
+    wait_until("it is dormant", || nodes.consensus(demoted).is_dormant());
+    wait_until("it has erased its log", || nodes.state(demoted).cluster().is_none());
+    assert!(!nodes.directory(demoted).join("snapshot").exists());
+    let kept: u64 = fs::read_dir(nodes.directory(demoted).join("log"))
         .expect("the log's directory")
         .map(|file| file.expect("a file").metadata().expect("its size").len())
         .sum();
     assert!(kept <= 256 * 1024, "expected only a vote, found {kept} bytes");
-    boards.create(demoted, 2);
-    boards.change_voters(leader, 0..3).expect("the voters changed");
-    let state = boards.await_agreement(0..3);
+    nodes.create(demoted, 2);
+    nodes.change_voters(leader, 0..3).expect("the voters changed");
+    let state = nodes.await_agreement(0..3);
     assert!(missing(&state, [1, 2]).is_empty());
-    assert_eq!(boards.leadership(leader).voters.len(), 3);
+    assert_eq!(nodes.leadership(leader).voters.len(), 3);
 }
 
 /// Starts adding two voters over a slow link, and interrupts the change once their votes count.
-fn interrupt_taking_in(boards: &Boards) {
-    boards.fabric.delay(node(0), Duration::from_millis(100));
-    let (consensus, runtime) = boards.door(0);
+fn interrupt_taking_in(nodes: &TestNodes) {
+    nodes.fabric.delay(node(0), Duration::from_millis(100));
+    let (consensus, runtime) = nodes.door(0);
     let mut leadership = consensus.leadership();
     runtime.block_on(async {
         tokio::select! {
@@ -50,35 +50,35 @@ fn interrupt_taking_in(boards: &Boards) {
 /// managers. They discarded it when the leader became unreachable, losing quorum permanently.
 #[test]
 fn new_voters_keep_their_log_if_the_bootstrap_node_becomes_unreachable_while_adding_them() {
-    let boards = Boards::started(3);
-    boards.bootstrap(0);
+    let nodes = TestNodes::started(3);
+    nodes.bootstrap(0);
     for service in 0..20 {
-        boards.create(0, service);
+        nodes.create(0, service);
     }
-    interrupt_taking_in(&boards);
-    boards.fabric.cut(node(0));
+    interrupt_taking_in(&nodes);
+    nodes.fabric.cut(node(0));
     std::thread::sleep(Duration::from_secs(4));
-    assert!((1..3).all(|other| !boards.consensus(other).is_dormant()));
-    boards.fabric.speed_up(node(0));
-    boards.fabric.heal(node(0));
-    wait_until("it accepts a write", || boards.propose(0, creation(20)).is_ok());
-    assert!(missing(&boards.await_agreement(0..3), 0..=20).is_empty());
+    assert!((1..3).all(|other| !nodes.consensus(other).is_dormant()));
+    nodes.fabric.speed_up(node(0));
+    nodes.fabric.heal(node(0));
+    wait_until("it accepts a write", || nodes.propose(0, creation(20)).is_ok());
+    assert!(missing(&nodes.await_agreement(0..3), 0..=20).is_empty());
 }
 
 /// Joint consensus needs both voter sets, and the old set is the bootstrap node alone. Regression:
 /// a brief loss of leadership left the cluster in that state permanently.
 #[test]
 fn three_managers_survive_losing_the_bootstrap_node_after_an_interrupted_voter_change() {
-    let boards = Boards::started(3);
-    boards.bootstrap(0);
-    interrupt_taking_in(&boards);
-    boards.fabric.speed_up(node(0));
+    let nodes = TestNodes::started(3);
+    nodes.bootstrap(0);
+    interrupt_taking_in(&nodes);
+    nodes.fabric.speed_up(node(0));
     wait_until("another leads without it", || {
-        boards.fabric.heal(node(0));
+        nodes.fabric.heal(node(0));
         std::thread::sleep(ELECTION.1 * 4);
-        boards.fabric.cut(node(0));
+        nodes.fabric.cut(node(0));
         std::thread::sleep(ELECTION.1 * 4);
-        (1..3).any(|other| boards.leadership(other).is_leader_here)
+        (1..3).any(|other| nodes.leadership(other).is_leader_here)
     });
 }
 
@@ -87,179 +87,179 @@ fn three_managers_survive_losing_the_bootstrap_node_after_an_interrupted_voter_c
 #[test]
 fn a_readmitted_bootstrap_node_does_not_become_leader_from_its_log_prefix() {
     const ITEMS: usize = 50;
-    let mut boards = Boards::started(3);
-    boards.bootstrap(0);
+    let mut nodes = TestNodes::started(3);
+    nodes.bootstrap(0);
     for service in 0..ITEMS {
-        boards.create(0, service);
+        nodes.create(0, service);
     }
-    boards.change_voters(0, 0..3).expect("the voters changed");
-    boards.change_voters(0, [1, 2]).expect("the voters changed");
-    wait_until("it is dormant", || boards.consensus(0).is_dormant());
-    let leader = boards.await_leader();
-    let term = boards.leadership(leader).term;
-    boards.fabric.slow_down(node(0));
-    let (consensus, runtime) = boards.door(leader);
+    nodes.change_voters(0, 0..3).expect("the voters changed");
+    nodes.change_voters(0, [1, 2]).expect("the voters changed");
+    wait_until("it is dormant", || nodes.consensus(0).is_dormant());
+    let leader = nodes.await_leader();
+    let term = nodes.leadership(leader).term;
+    nodes.fabric.slow_down(node(0));
+    let (consensus, runtime) = nodes.door(leader);
     let all = (0..3).map(node).collect();
     let taking_in = runtime.spawn(async move { consensus.change_voters(all).await });
-    wait_until("it has a log prefix", || boards.leadership(0).voters == [node(0)].into());
-    boards.fabric.cut(node(0));
+    wait_until("it has a log prefix", || nodes.leadership(0).voters == [node(0)].into());
+    nodes.fabric.cut(node(0));
     for is_restarted in [false, true] {
         if is_restarted {
-            boards.kill(0);
-            boards.start(0);
+            nodes.kill(0);
+            nodes.start(0);
         }
         std::thread::sleep(ELECTION.1 * 4);
-        let seen = boards.leadership(0);
+        let seen = nodes.leadership(0);
         assert_eq!(seen.voters, [node(0)].into(), "its log has not grown");
         assert!(seen.leader != Some(node(0)) && seen.term <= term, "{seen:?}");
     }
-    boards.fabric.heal(node(0));
-    boards.fabric.speed_up(node(0));
+    nodes.fabric.heal(node(0));
+    nodes.fabric.speed_up(node(0));
     let _ = runtime.block_on(taking_in).expect("it ended");
-    wait_until("it is a manager again", || boards.change_voters(leader, 0..3).is_ok());
-    assert!(missing(&boards.await_agreement(0..3), 0..ITEMS).is_empty());
-    assert_eq!(boards.leadership(leader).term, term, "the leader is unchanged");
+    wait_until("it is a manager again", || nodes.change_voters(leader, 0..3).is_ok());
+    assert!(missing(&nodes.await_agreement(0..3), 0..ITEMS).is_empty());
+    assert_eq!(nodes.leadership(leader).term, term, "the leader is unchanged");
 
     // The node is now eligible for election like any other.
-    boards.kill(3 - leader);
-    boards.change_voters(leader, [0, leader]).expect("the voters changed");
-    boards.change_voters(leader, [0]).expect("the voters changed");
-    wait_until("it leads", || boards.leadership(0).is_leader_here);
-    boards.kill(0);
-    boards.start(0);
-    wait_until("it leads again", || boards.leadership(0).is_leader_here);
+    nodes.kill(3 - leader);
+    nodes.change_voters(leader, [0, leader]).expect("the voters changed");
+    nodes.change_voters(leader, [0]).expect("the voters changed");
+    wait_until("it leads", || nodes.leadership(0).is_leader_here);
+    nodes.kill(0);
+    nodes.start(0);
+    wait_until("it leads again", || nodes.leadership(0).is_leader_here);
 }
 
 #[test]
 fn a_new_sole_voter_is_the_leader_before_and_after_a_restart() {
-    let mut boards = Boards::started(2);
-    boards.bootstrap(0);
-    boards.create(0, 1);
-    boards.change_voters(0, [1]).expect("the voters changed");
-    wait_until("it leads", || boards.leadership(1).is_leader_here);
-    boards.kill(0);
-    boards.kill(1);
-    boards.start(1);
-    wait_until("it leads again", || boards.leadership(1).is_leader_here);
-    assert!(missing(&boards.state(1), [1]).is_empty());
+    let mut nodes = TestNodes::started(2);
+    nodes.bootstrap(0);
+    nodes.create(0, 1);
+    nodes.change_voters(0, [1]).expect("the voters changed");
+    wait_until("it leads", || nodes.leadership(1).is_leader_here);
+    nodes.kill(0);
+    nodes.kill(1);
+    nodes.start(1);
+    wait_until("it leads again", || nodes.leadership(1).is_leader_here);
+    assert!(missing(&nodes.state(1), [1]).is_empty());
 }
 
 #[test]
 fn a_leader_transfers_leadership_before_its_removal() {
-    let boards = Boards::managing(3);
-    let leader = boards.await_leader();
+    let nodes = TestNodes::managing(3);
+    let leader = nodes.await_leader();
     let others: Vec<usize> = (0..3).filter(|it| *it != leader).collect();
-    boards.change_voters(leader, others.clone()).expect("the voters changed");
+    nodes.change_voters(leader, others.clone()).expect("the voters changed");
     let began = Instant::now();
-    wait_until("another leads", || boards.leader().is_some_and(|it| it != leader));
+    wait_until("another leads", || nodes.leader().is_some_and(|it| it != leader));
     println!("a dismissed leader was replaced after {:?}", began.elapsed());
-    wait_until("it is dormant", || boards.consensus(leader).is_dormant());
-    boards.create(leader, 1);
-    assert!(missing(&boards.await_agreement(others), [1]).is_empty());
+    wait_until("it is dormant", || nodes.consensus(leader).is_dormant());
+    nodes.create(leader, 1);
+    assert!(missing(&nodes.await_agreement(others), [1]).is_empty());
 }
 
 #[test]
 fn a_voter_removed_while_offline_detects_its_removal_on_return() {
-    let mut boards = Boards::managing(3);
-    let leader = boards.await_leader();
+    let mut nodes = TestNodes::managing(3);
+    let leader = nodes.await_leader();
     let away = (leader + 1) % 3;
-    boards.kill(away);
+    nodes.kill(away);
     let others: Vec<usize> = (0..3).filter(|it| *it != away).collect();
-    boards.change_voters(leader, others).expect("the voters changed");
-    let term = boards.leadership(leader).term;
-    boards.start(away);
-    assert!(!boards.consensus(away).is_dormant(), "it does not know yet");
-    wait_until("it is dormant", || boards.consensus(away).is_dormant());
-    let seen = boards.leadership(leader);
+    nodes.change_voters(leader, others).expect("the voters changed");
+    let term = nodes.leadership(leader).term;
+    nodes.start(away);
+    assert!(!nodes.consensus(away).is_dormant(), "it does not know yet");
+    wait_until("it is dormant", || nodes.consensus(away).is_dormant());
+    let seen = nodes.leadership(leader);
     assert!(seen.is_leader_here && seen.term == term, "{seen:?}");
 }
 
 /// It starts no elections, which is how other voters learn of their removal.
 #[test]
 fn a_voter_removed_while_catching_up_detects_its_removal() {
-    let mut boards = Boards::managing(3);
-    let leader = boards.await_leader();
+    let mut nodes = TestNodes::managing(3);
+    let leader = nodes.await_leader();
     let away = (leader + 1) % 3;
-    boards.kill(away);
-    fs::write(boards.directory(away).join("filling"), "").expect("marked");
+    nodes.kill(away);
+    fs::write(nodes.directory(away).join("filling"), "").expect("marked");
     let others: Vec<usize> = (0..3).filter(|it| *it != away).collect();
-    boards.change_voters(leader, others).expect("the voters changed");
-    boards.start(away);
-    wait_until("it is dormant", || boards.consensus(away).is_dormant());
+    nodes.change_voters(leader, others).expect("the voters changed");
+    nodes.start(away);
+    wait_until("it is dormant", || nodes.consensus(away).is_dormant());
 }
 
 #[test]
 fn a_dead_manager_is_replaced_by_another_node() {
-    let mut boards = Boards::started(4);
-    boards.bootstrap(0);
-    boards.change_voters(0, 0..3).expect("the voters changed");
-    let leader = boards.await_leader();
+    let mut nodes = TestNodes::started(4);
+    nodes.bootstrap(0);
+    nodes.change_voters(0, 0..3).expect("the voters changed");
+    let leader = nodes.await_leader();
     let dead = (leader + 1) % 3;
-    boards.kill(dead);
+    nodes.kill(dead);
     let began = Instant::now();
     let voters: Vec<usize> = (0..4).filter(|it| *it != dead).collect();
-    boards.change_voters(leader, voters.clone()).expect("the voters changed");
+    nodes.change_voters(leader, voters.clone()).expect("the voters changed");
     println!("a dead manager was replaced after {:?}", began.elapsed());
-    boards.create(leader, 1);
-    assert!(missing(&boards.await_agreement(voters), [1]).is_empty());
+    nodes.create(leader, 1);
+    assert!(missing(&nodes.await_agreement(voters), [1]).is_empty());
 }
 
 #[test]
 fn an_unreachable_node_does_not_become_a_voter() {
-    let boards = Boards::started(2);
-    boards.bootstrap(0);
-    boards.fabric.cut(node(1));
+    let nodes = TestNodes::started(2);
+    nodes.bootstrap(0);
+    nodes.fabric.cut(node(1));
     let began = Instant::now();
-    let refused = boards.change_voters(0, 0..2).expect_err("it does not respond");
+    let refused = nodes.change_voters(0, 0..2).expect_err("it does not respond");
     assert!(matches!(refused, VotersError::Lagging { .. }), "{refused}");
     assert!(began.elapsed() < Duration::from_secs(30));
-    boards.create(0, 1);
-    assert_eq!(boards.leadership(0).voters.len(), 1);
-    boards.fabric.heal(node(1));
-    boards.change_voters(0, 0..2).expect("now it does");
-    boards.await_agreement(0..2);
+    nodes.create(0, 1);
+    assert_eq!(nodes.leadership(0).voters.len(), 1);
+    nodes.fabric.heal(node(1));
+    nodes.change_voters(0, 0..2).expect("now it does");
+    nodes.await_agreement(0..2);
 }
 
 /// Regression: it kept receiving the log, including secrets, until the next membership change.
 #[test]
 fn a_node_erases_its_log_after_an_aborted_promotion() {
-    let boards = Boards::started(3);
-    boards.bootstrap(0);
-    boards.fabric.cut(node(2));
-    boards.change_voters(0, 0..3).expect_err("one does not respond");
-    wait_until("the other has the log", || boards.state(1).cluster().is_some());
-    wait_until("it has erased its log", || boards.state(1).cluster().is_none());
-    assert!(boards.consensus(1).is_dormant());
-    assert_eq!(boards.leadership(0).voters, [node(0)].into());
-    boards.create(0, 1);
+    let nodes = TestNodes::started(3);
+    nodes.bootstrap(0);
+    nodes.fabric.cut(node(2));
+    nodes.change_voters(0, 0..3).expect_err("one does not respond");
+    wait_until("the other has the log", || nodes.state(1).cluster().is_some());
+    wait_until("it has erased its log", || nodes.state(1).cluster().is_none());
+    assert!(nodes.consensus(1).is_dormant());
+    assert_eq!(nodes.leadership(0).voters, [node(0)].into());
+    nodes.create(0, 1);
 }
 
 #[test]
 fn a_manager_that_lost_its_log_is_readmitted() {
-    let mut boards = Boards::managing(3);
-    let leader = boards.await_leader();
+    let mut nodes = TestNodes::managing(3);
+    let leader = nodes.await_leader();
     for service in 0..10 {
-        boards.create(leader, service);
+        nodes.create(leader, service);
     }
     let poor = (leader + 1) % 3;
-    boards.kill(poor);
-    fs::remove_dir_all(boards.directory(poor)).expect("removed");
-    boards.start(poor);
-    wait_until("its vote does not count any more", || boards.leadership(leader).voters.len() == 2);
-    wait_until("it is a manager again", || match boards.change_voters(leader, 0..3) {
+    nodes.kill(poor);
+    fs::remove_dir_all(nodes.directory(poor)).expect("removed");
+    nodes.start(poor);
+    wait_until("its vote does not count any more", || nodes.leadership(leader).voters.len() == 2);
+    wait_until("it is a manager again", || match nodes.change_voters(leader, 0..3) {
         Err(VotersError::Busy) => false,
         changed => changed.map(|()| true).expect("the voters changed"),
     });
-    assert!(missing(&boards.await_agreement(0..3), 0..10).is_empty());
+    assert!(missing(&nodes.await_agreement(0..3), 0..10).is_empty());
 }
 
 #[test]
 fn only_the_leader_changes_the_voters() {
-    let boards = Boards::managing(3);
-    let follower = (boards.await_leader() + 1) % 3;
-    let refused = boards.change_voters(follower, 0..2).expect_err("it does not lead");
+    let nodes = TestNodes::managing(3);
+    let follower = (nodes.await_leader() + 1) % 3;
+    let refused = nodes.change_voters(follower, 0..2).expect_err("it does not lead");
     assert!(matches!(refused, VotersError::NotLeader), "{refused}");
-    let leader = boards.await_leader();
-    let refused = boards.change_voters(leader, []).expect_err("the voter set is empty");
+    let leader = nodes.await_leader();
+    let refused = nodes.change_voters(leader, []).expect_err("the voter set is empty");
     assert!(matches!(refused, VotersError::Nobody), "{refused}");
 }

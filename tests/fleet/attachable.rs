@@ -10,23 +10,23 @@ use crate::{
 /// A container that serves its host name.
 const WEB: &str = "hostname > /tmp/index.html; exec httpd -f -h /tmp";
 
-fn run(lab: &Lab, board: u8, name: &str, options: &[&str]) {
+fn run(lab: &Lab, node: u8, name: &str, options: &[&str]) {
     let run = ["run", "--detach", "--name", name, "--hostname", name, "--stop-timeout", "0"];
-    lab.docker(board, &[&run[..], options, &["busybox", "sh", "-c", WEB]].concat());
+    lab.docker(node, &[&run[..], options, &["busybox", "sh", "-c", WEB]].concat());
 }
 
 /// Whether a container on a node can fetch `page` from `name` on the network `shop`.
-fn finds(lab: &Lab, board: u8, name: &str, page: &str) -> bool {
+fn finds(lab: &Lab, node: u8, name: &str, page: &str) -> bool {
     let request = r"printf 'GET / HTTP/1.0\r\n\r\n'";
     let line = format!("{request} | busybox nc -w 2 {name} 80 | busybox tail -n 1");
     let ask = ["run", "--rm", "--network", "shop", "busybox", "sh", "-c", &line];
-    both(&lab.try_docker(board, &ask)).lines().any(|line| line == page)
+    both(&lab.try_docker(node, &ask)).lines().any(|line| line == page)
 }
 
 /// The network's containers and addresses, as a node reports them.
-fn residents(lab: &Lab, board: u8) -> Vec<(String, String)> {
+fn residents(lab: &Lab, node: u8) -> Vec<(String, String)> {
     let format = "{{range .Containers}}{{.Name}} {{.IPv4Address}}\n{{end}}";
-    let listed = lab.docker(board, &["network", "inspect", "--format", format, "shop"]);
+    let listed = lab.docker(node, &["network", "inspect", "--format", format, "shop"]);
     let pair = |line: &str| line.split_once(' ').map(|(a, b)| (a.to_owned(), b.to_owned()));
     listed.lines().filter_map(pair).collect()
 }
@@ -47,17 +47,17 @@ fn standalone_containers_reach_services_and_each_other_on_an_attachable_network(
     );
     run(&lab, 1, "web", &["--network", "shop", "--network-alias", "pages", "--publish", "8080:80"]);
     run(&lab, 2, "other", &["--network", "shop", "--restart", "always"]);
-    for board in [1, 2] {
+    for node in [1, 2] {
         for (name, page) in
             [("web", "web"), ("pages", "web"), ("other", "other"), ("store", "kept")]
         {
-            lab.wait("they reach each other", || finds(&lab, board, name, page));
+            lab.wait("they reach each other", || finds(&lab, node, name, page));
         }
     }
     let all = residents(&lab, 2);
     let addresses: BTreeSet<_> = all.iter().map(|(_, address)| address).collect();
     assert_eq!((all.len(), addresses.len()), (3, 3), "{all:?}");
-    let mut curl = lab.on_board(1, "curl");
+    let mut curl = lab.on_node(1, "curl");
     let page = curl.args(["--silent", "--max-time", "5", "http://10.67.0.1:8080/"]).output();
     assert_eq!(both(&page.expect("curl")).trim(), "web", "its published port is reachable");
 

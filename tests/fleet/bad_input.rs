@@ -131,14 +131,14 @@ fn a_copied_card_is_reported_and_does_not_affect_other_nodes() {
         &["service", "create", "--quiet", "--name", "web", "--network", "host", "whoami"],
     );
     lab.kill(3);
-    let identity = |board: u8| lab.directory().join(board.to_string()).join("data/peering");
+    let identity = |node: u8| lab.directory().join(node.to_string()).join("data/peering");
     for entry in fs::read_dir(identity(2)).expect("node 2 has an identity").flatten() {
         fs::copy(entry.path(), identity(3).join(entry.file_name())).expect("the card is copied");
     }
     lab.start(3);
     lab.wait("the copy is reported", || {
-        [2, 3].iter().any(|board| {
-            let log = fs::read_to_string(lab.directory().join(board.to_string()).join("log"));
+        [2, 3].iter().any(|node| {
+            let log = fs::read_to_string(lab.directory().join(node.to_string()).join("log"));
             log.unwrap_or_default().contains("has the same identity as this one")
         })
     });

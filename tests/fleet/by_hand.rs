@@ -3,23 +3,23 @@
 use crate::lab::{Lab, both};
 
 /// The sorted name, status and manager status from `docker node ls`.
-fn nodes(lab: &Lab, board: u8) -> Vec<String> {
+fn nodes(lab: &Lab, node: u8) -> Vec<String> {
     let format = "{{.Hostname}} {{.Status}} {{.ManagerStatus}}";
-    let listed = lab.docker(board, &["node", "ls", "--format", format]);
+    let listed = lab.docker(node, &["node", "ls", "--format", format]);
     let mut nodes: Vec<String> = listed.lines().map(|line| line.trim().to_owned()).collect();
     nodes.sort();
     nodes
 }
 
 /// Runs the command that `docker swarm init` and `join-token` print.
-fn join(lab: &Lab, board: u8, said: &str) -> String {
+fn join(lab: &Lab, node: u8, said: &str) -> String {
     let command = said.lines().map(str::trim).find(|line| line.starts_with("docker swarm join "));
     let words: Vec<&str> = command.expect("a command to join").split(' ').skip(1).collect();
-    lab.docker(board, &words)
+    lab.docker(node, &words)
 }
 
-fn refused(lab: &Lab, board: u8, arguments: &[&str], words: &str) {
-    let output = lab.try_docker(board, arguments);
+fn refused(lab: &Lab, node: u8, arguments: &[&str], words: &str) {
+    let output = lab.try_docker(node, arguments);
     assert!(!output.status.success() && both(&output).contains(words), "{}", both(&output));
 }
 
@@ -95,9 +95,9 @@ fn standalone_nodes_join_and_leave_a_cluster_manually() {
     lab.docker(1, &["node", "rm", gone]);
 
     refused(&lab, 1, &["swarm", "leave"], "Use `--force` to suppress this message.");
-    for board in 1..=3 {
-        let left = lab.docker(board, &["swarm", "leave", "--force"]);
-        assert_eq!(left.trim(), "Node left the swarm.", "node {board}");
+    for node in 1..=3 {
+        let left = lab.docker(node, &["swarm", "leave", "--force"]);
+        assert_eq!(left.trim(), "Node left the swarm.", "node {node}");
     }
     let begun = lab.docker(3, &["swarm", "init", "--task-history-limit", "2"]);
     join(&lab, 1, &begun);
@@ -113,7 +113,7 @@ fn without_a_key_one_node_bootstraps_and_the_others_need_approval() {
     let lab = Lab::by_hand(3);
     lab.have_ask(1);
     lab.wait("the first node bootstraps", || lab.leader(1) == Some(1));
-    (2..=3).for_each(|board| lab.have_ask(board));
+    (2..=3).for_each(|node| lab.have_ask(node));
     let waiting =
         || both(&lab.try_bramble(&["node", "admit", "--format", "{{.Hostname}} {{.Address}}"]));
     let members =
@@ -127,9 +127,9 @@ fn without_a_key_one_node_bootstraps_and_the_others_need_approval() {
     lab.bramble(&["node", "admit", "board2"]);
     lab.wait("only that node has joined", || members() == "board1 Ready\nboard2 Ready\n");
     // A pending node repeats its join request, which the leader loses when it restarts.
-    for board in 1..=2 {
-        lab.kill(board);
-        lab.start(board);
+    for node in 1..=2 {
+        lab.kill(node);
+        lab.start(node);
     }
     lab.wait("the other waits", || waiting() == "board3 10.67.0.3\n");
     lab.bramble(&["node", "admit", "10.67.0.3"]);

@@ -46,15 +46,15 @@ struct Cost {
 
 impl Cost {
     fn of(lab: &Lab, disks: &[Disk]) -> Self {
-        let boards = || 1..=lab.boards;
+        let nodes = || 1..=lab.nodes;
         let files = |process: &u32| {
             fs::read_dir(format!("/proc/{process}/fd")).map_or(0, std::iter::Iterator::count)
         };
-        let files = |board| lab.own_processes(board).iter().map(files).sum();
+        let files = |node| lab.own_processes(node).iter().map(files).sum();
         let free = disks.iter().map(Disk::free).min().unwrap_or_default();
         Self {
-            memory: boards().map(|board| resident(lab, board)).fold(0.0, f64::max) / MIB,
-            files: boards().map(files).max().unwrap_or_default(),
+            memory: nodes().map(|node| resident(lab, node)).fold(0.0, f64::max) / MIB,
+            files: nodes().map(files).max().unwrap_or_default(),
             disk: MEBIBYTES as f64 - free as f64 / MIB,
         }
     }
@@ -88,7 +88,7 @@ fn nothing_acknowledged_is_lost_or_applied_twice_under_node_faults() {
     let lasts = Duration::from_secs_f64(60.0 * figures::length("BRAMBLE_CHAOS_MINUTES", MINUTES));
     println!("to have the same faults again: --seed {seed}");
     let lab = with_busybox(figures::length("BRAMBLE_CHAOS_BOARDS", 5));
-    let disks: Vec<Disk> = (1..=lab.boards).map(|it| Disk::give(&lab, it, MEBIBYTES)).collect();
+    let disks: Vec<Disk> = (1..=lab.nodes).map(|it| Disk::give(&lab, it, MEBIBYTES)).collect();
     let clients = Clients::new(&lab);
     thread::scope(|scope| {
         let _ending = Ending(&clients);
@@ -97,13 +97,13 @@ fn nothing_acknowledged_is_lost_or_applied_twice_under_node_faults() {
             let (clients, random) = (&clients, random(number));
             scope.spawn(move || clients.write(random));
         }
-        for board in 1..=lab.boards {
+        for node in 1..=lab.nodes {
             let clients = &clients;
-            scope.spawn(move || clients.read(board));
+            scope.spawn(move || clients.read(node));
         }
         campaign(&lab, &disks, &clients, random(0), lasts);
     });
-    clients.complain((1..=lab.boards).filter_map(|board| panic_of(&lab, board)));
+    clients.complain((1..=lab.nodes).filter_map(|node| panic_of(&lab, node)));
     let complaints = clients.complaints();
     if !complaints.is_empty() {
         let evidence = keep_evidence(&lab, seed);
@@ -118,7 +118,7 @@ fn campaign(lab: &Lab, disks: &[Disk], clients: &Clients, mut random: Random, la
     let (mut rests, mut blows, mut costs) = (Vec::new(), 0, Vec::new());
     while began.elapsed() < lasts || costs.len() < 2 {
         for _ in 0..BLOWS {
-            Blow::draw(&mut random, lab.boards).strike(lab, disks);
+            Blow::draw(&mut random, lab.nodes).strike(lab, disks);
             blows += 1;
         }
         make_good(lab, disks);
@@ -166,20 +166,20 @@ fn campaign(lab: &Lab, disks: &[Disk], clients: &Clients, mut random: Random, la
 }
 
 /// The panic line in a node's log, if any.
-fn panic_of(lab: &Lab, board: u8) -> Option<String> {
-    let log = fs::read(lab.directory().join(board.to_string()).join("log")).unwrap_or_default();
+fn panic_of(lab: &Lab, node: u8) -> Option<String> {
+    let log = fs::read(lab.directory().join(node.to_string()).join("log")).unwrap_or_default();
     let log = String::from_utf8_lossy(&log);
     let is_panic = |line: &&str| line.contains("panicked at") || line.contains("stack overflow");
-    log.lines().find(is_panic).map(|line| format!("board {board}: {line}"))
+    log.lines().find(is_panic).map(|line| format!("board {node}: {line}"))
 }
 
 fn keep_evidence(lab: &Lab, seed: u64) -> String {
     let directory = std::env::temp_dir().join(format!("bramble-chaos-{seed}"));
-    let copy = |board: u8| {
-        let board = board.to_string();
+    let copy = |node: u8| {
+        let node = node.to_string();
         fs::create_dir_all(&directory)?;
-        fs::copy(lab.directory().join(&board).join("log"), Path::new(&directory).join(board + ".log"))
+        fs::copy(lab.directory().join(&node).join("log"), Path::new(&directory).join(node + ".log"))
     };
-    let kept: Result<Vec<u64>, _> = (1..=lab.boards).map(copy).collect();
+    let kept: Result<Vec<u64>, _> = (1..=lab.nodes).map(copy).collect();
     kept.map_or_else(|error| format!("no folder: {error}"), |_| directory.display().to_string())
 }

@@ -10,10 +10,10 @@ fn the_docker_client_manages_nodes_through_any_node() {
         assert!(info.contains(words), "docker info should print `{words}`:\n{info}");
     }
     assert!(lab.docker(1, &["version"]).contains("Bramble"));
-    for board in 1..=3 {
+    for node in 1..=3 {
         let own = lab
-            .docker(board, &["node", "inspect", "self", "--format", "{{.Description.Hostname}}"]);
-        assert_eq!(own.trim(), format!("board{board}"));
+            .docker(node, &["node", "inspect", "self", "--format", "{{.Description.Hostname}}"]);
+        assert_eq!(own.trim(), format!("board{node}"));
     }
     lab.docker(3, &["node", "update", "--label-add", "room=kitchen", "board1"]);
     let labels = lab.docker(2, &["node", "inspect", "board1", "--format", "{{.Spec.Labels}}"]);
@@ -114,7 +114,7 @@ fn the_docker_client_manages_services_through_any_node() {
     );
     assert_eq!(lab.running(2, "everywhere").len(), 3);
     lab.docker(3, &["service", "rm", "web", "everywhere"]);
-    lab.wait("nothing runs", || (1..=3).all(|board| lab.container_processes(board).is_empty()));
+    lab.wait("nothing runs", || (1..=3).all(|node| lab.container_processes(node).is_empty()));
     assert_eq!(lab.docker(1, &["service", "ls", "--quiet"]).trim(), "");
 }
 

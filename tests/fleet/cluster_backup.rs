@@ -83,7 +83,7 @@ fn assert_bad_files_change_nothing(new: &Project) {
 fn assert_viewer_only_reads(new: &Project) {
     new.run("docker swarm ca >saved/viewer/ca.pem");
     let status = |method: &str, path: &str| {
-        let mut curl = new.lab.on_board(1, "curl");
+        let mut curl = new.lab.on_node(1, "curl");
         for (option, file) in [("--cacert", "ca.pem"), ("--cert", "cert.pem"), ("--key", "key.pem")]
         {
             curl.arg(option).arg(new.lab.directory().join("project/saved/viewer").join(file));

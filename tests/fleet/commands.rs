@@ -118,12 +118,12 @@ fn a_pulled_tag_follows_its_registry_and_an_assigned_tag_does_not() {
     fs::create_dir(&directory).expect("a directory");
     let config = registry::configure(&directory, "127.0.0.1:5001", "");
     let servers = [1, 2].map(|node| {
-        let mut server = lab.on_board(node, "docker-registry");
+        let mut server = lab.on_node(node, "docker-registry");
         server.arg("serve").arg(&config).stdout(Stdio::null()).stderr(Stdio::null());
         Server(server.spawn().expect("docker-registry is installed"))
     });
     let publish = |node: u8, seconds: &str| {
-        let mut copy = lab.on_board(node, "skopeo");
+        let mut copy = lab.on_node(node, "skopeo");
         copy.args(["--insecure-policy", "copy", "--dest-tls-verify=false"]);
         copy.arg(format!("oci-archive:{}", write_image(&lab, seconds)));
         copy.arg(format!("docker://{IMAGE}"));

@@ -65,18 +65,18 @@ impl Computer {
     }
 
     /// A Docker CLI command that has only the credentials bundle.
-    pub fn docker(&self, board: u8, name: &str, arguments: &[&str]) -> Command {
+    pub fn docker(&self, node: u8, name: &str, arguments: &[&str]) -> Command {
         let mut command = self.command("docker");
         command
-            .env("DOCKER_HOST", format!("tcp://10.67.0.{board}:2376"))
+            .env("DOCKER_HOST", format!("tcp://10.67.0.{node}:2376"))
             .env("DOCKER_TLS_VERIFY", "1")
             .env("DOCKER_CERT_PATH", self.bundle(name))
             .args(arguments);
         command
     }
 
-    pub fn try_docker(&self, board: u8, name: &str, arguments: &[&str]) -> Output {
-        self.docker(board, name, arguments).output().expect("the docker client is installed")
+    pub fn try_docker(&self, node: u8, name: &str, arguments: &[&str]) -> Output {
+        self.docker(node, name, arguments).output().expect("the docker client is installed")
     }
 
     /// Runs the printed instruction that starts with `begins`.
@@ -89,35 +89,35 @@ impl Computer {
     }
 
     /// Opens idle connections to a node's public ports, round-robin.
-    pub fn connects(&self, board: u8, times: usize) -> Vec<TcpStream> {
+    pub fn connects(&self, node: u8, times: usize) -> Vec<TcpStream> {
         let network = fs::File::open(&self.network).expect("it has a network");
         let connect = move || {
             let kind = Some(LinkNameSpaceType::Network);
             move_into_link_name_space(network.as_fd(), kind).expect("the thread is on its network");
             let ports = [2376, 7443].into_iter().cycle().take(times);
-            let connect = |port| TcpStream::connect((format!("10.67.0.{board}"), port));
+            let connect = |port| TcpStream::connect((format!("10.67.0.{node}"), port));
             ports.map(|port| connect(port).expect("the node listens")).collect()
         };
         std::thread::spawn(connect).join().expect("it has connected")
     }
 
     /// Whether a node accepts this client certificate. The server's is not verified.
-    pub fn is_answered(&self, board: u8, shown: Option<(&Path, &Path)>) -> bool {
+    pub fn is_answered(&self, node: u8, shown: Option<(&Path, &Path)>) -> bool {
         let mut curl = self.command("curl");
         curl.args(["--silent", "--insecure", "--max-time", "5"]);
         if let Some((certificate, key)) = shown {
             curl.arg("--cert").arg(certificate).arg("--key").arg(key);
         }
-        let output = curl.arg(format!("https://10.67.0.{board}:2376/_ping")).output();
+        let output = curl.arg(format!("https://10.67.0.{node}:2376/_ping")).output();
         let output = output.expect("curl is installed");
         assert_eq!(output.status.success(), !output.stdout.is_empty(), "{}", both(&output));
         output.status.success()
     }
 
     /// Whether a node accepts the named credentials.
-    pub fn gets_in(&self, board: u8, name: &str) -> bool {
+    pub fn gets_in(&self, node: u8, name: &str) -> bool {
         let bundle = self.bundle(name);
-        self.is_answered(board, Some((&bundle.join("cert.pem"), &bundle.join("key.pem"))))
+        self.is_answered(node, Some((&bundle.join("cert.pem"), &bundle.join("key.pem"))))
     }
 }
 

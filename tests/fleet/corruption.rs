@@ -290,7 +290,7 @@ fn push_artifact(lab: &Lab) {
     lab.bramble(&["cluster", "access", "add", "test", "--out", bundle.to_str().expect("a path")]);
     let token = fs::read_to_string(bundle.join("token")).expect("a token");
     let curl = |path: &str, options: &[&str]| {
-        let mut curl = lab.on_board(1, "curl");
+        let mut curl = lab.on_node(1, "curl");
         curl.args(["--silent", "--show-error", "--fail-with-body", "--noproxy", "*"]).args(options);
         curl.args(["--user", &format!("test:{}", token.trim())]);
         curl.arg(format!("http://127.0.0.1:5000/v2/{path}")).output().expect("curl runs")

@@ -20,8 +20,8 @@ fn openssl(arguments: &[&str]) {
 }
 
 /// Extracts a node's certificate and key from its disk.
-fn stolen_from(lab: &Lab, board: u8, directory: &Path) -> (PathBuf, PathBuf) {
-    let peering = lab.directory().join(board.to_string()).join("data/peering");
+fn stolen_from(lab: &Lab, node: u8, directory: &Path) -> (PathBuf, PathBuf) {
+    let peering = lab.directory().join(node.to_string()).join("data/peering");
     let membership = fs::read(peering.join("membership")).expect("the node is a member");
     // Two DER sequences with two-byte lengths: the CA certificate, then the node's.
     let start = |from: usize| {
@@ -124,9 +124,9 @@ fn client_credentials_work_until_they_are_revoked() {
     computer.follow(&said, "docker context create");
     computer.follow(&said, "docker context use");
     assert!(computer.follow(&said, "docker node ls").contains("board3"));
-    for board in 1..=4 {
-        lab.wait("the node accepts the client", || computer.gets_in(board, "laptop"));
-        let listed = computer.try_docker(board, "laptop", &["node", "ls"]);
+    for node in 1..=4 {
+        lab.wait("the node accepts the client", || computer.gets_in(node, "laptop"));
+        let listed = computer.try_docker(node, "laptop", &["node", "ls"]);
         assert!(listed.status.success() && both(&listed).contains("board3"), "{}", both(&listed));
     }
     ip(&lab.directory().join("net/4"), &["address", "add", "10.67.0.77/24", "dev", "eth0"]);
@@ -147,12 +147,12 @@ fn client_credentials_work_until_they_are_revoked() {
     looks_on(&lab, &computer);
 
     let mut streams: Vec<Stream> =
-        (1..=4).map(|board| Stream::start(computer.docker(board, "laptop", &["events"]))).collect();
+        (1..=4).map(|node| Stream::start(computer.docker(node, "laptop", &["events"]))).collect();
     std::thread::sleep(std::time::Duration::from_secs(1));
     assert!(!streams.iter_mut().any(Stream::has_ended), "the event stream stays open");
     lab.bramble(&["cluster", "access", "rm", "laptop"]);
     let took = lab.wait("every node refuses it, and its streams have ended", || {
-        (1..=4).all(|board| !computer.gets_in(board, "laptop"))
+        (1..=4).all(|node| !computer.gets_in(node, "laptop"))
             && streams.iter_mut().all(Stream::has_ended)
     });
     figures::tell("revocation", took.as_secs_f64(), "s");
@@ -166,17 +166,17 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
     lab.wait("the node accepts the credential", || computer.gets_in(1, "guest"));
     let create = ["service", "create", "--detach", "--name", "web", "--network", "host", "whoami"];
     lab.docker(1, &create);
-    for board in 1..=3 {
-        lab.wait("the node accepts the credential", || computer.gets_in(board, "guest"));
-        let read = computer.try_docker(board, "guest", &["service", "ls"]);
+    for member in 1..=3 {
+        lab.wait("the node accepts the credential", || computer.gets_in(member, "guest"));
+        let read = computer.try_docker(member, "guest", &["service", "ls"]);
         assert!(read.status.success() && both(&read).contains("web"), "{}", both(&read));
-        let refused = computer.try_docker(board, "guest", &["service", "rm", "web"]);
+        let refused = computer.try_docker(member, "guest", &["service", "rm", "web"]);
         assert!(
             both(&refused).contains("this client credential is read-only"),
             "{}",
             both(&refused)
         );
-        let token = computer.try_docker(board, "guest", &["swarm", "join-token", "manager"]);
+        let token = computer.try_docker(member, "guest", &["swarm", "join-token", "manager"]);
         assert!(!both(&token).contains("BRMTKN"), "a token would let it join as a node");
     }
 
@@ -198,10 +198,10 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
         key_path.expect("a path"),
     ]);
     let (node, node_key) = stolen_from(&lab, 2, &computer.directory);
-    for board in 1..=3 {
-        assert!(!computer.is_answered(board, None), "without a certificate");
-        assert!(!computer.is_answered(board, Some((&certificate, &key))), "with a self-signed one");
-        assert!(!computer.is_answered(board, Some((&node, &node_key))), "with a node's");
+    for member in 1..=3 {
+        assert!(!computer.is_answered(member, None), "without a certificate");
+        assert!(!computer.is_answered(member, Some((&certificate, &key))), "with a self-signed one");
+        assert!(!computer.is_answered(member, Some((&node, &node_key))), "with a node's");
     }
 
     lab.cut(3);

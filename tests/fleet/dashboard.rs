@@ -30,8 +30,8 @@ pub(crate) fn browse(lab: &Lab, script: &str, variables: &[(&str, &str)]) -> Str
 #[test]
 fn a_user_approves_nodes_deploys_inspects_and_sees_a_node_fail_on_the_dashboard() {
     let lab = load_busybox(Lab::by_hand(3));
-    for board in 1..=3 {
-        lab.have_ask(board);
+    for node in 1..=3 {
+        lab.have_ask(node);
         lab.wait("the first node has bootstrapped", || lab.leader(1).is_some());
     }
     lab.docker(1, &["tag", "busybox", "busybox:newer"]);

@@ -41,9 +41,9 @@ const KINDS: &[(&str, Fault)] = &[
         scene.lab.wait("it runs on the target node", || scene.home() == Some(to));
     }),
     ("its board loses power", |scene| {
-        let (board, _) = scene.places();
-        scene.lab.kill(board);
-        scene.lab.start(board);
+        let (node, _) = scene.places();
+        scene.lab.kill(node);
+        scene.lab.start(node);
     }),
     ("the daemon crashes while the volume leaves", |scene| {
         let (from, to) = scene.places();
@@ -53,8 +53,8 @@ const KINDS: &[(&str, Fault)] = &[
         drop(moving.wait_with_output());
     }),
     ("it is drained", |scene| {
-        let (board, witness) = scene.places();
-        let (name, set) = (format!("board{board}"), ["node", "update", "--availability"]);
+        let (node, witness) = scene.places();
+        let (name, set) = (format!("board{node}"), ["node", "update", "--availability"]);
         scene.must(witness, &[&set[..], &["drain", &name]].concat());
         scene.lab.wait("it has stopped", || scene.servers().is_empty());
         scene.must(witness, &[&set[..], &["active", &name]].concat());
@@ -68,10 +68,10 @@ const KINDS: &[(&str, Fault)] = &[
         drop(moving.wait_with_output());
     }),
     ("the cable of its board is pulled", |scene| {
-        let (board, _) = scene.places();
-        scene.lab.cut(board);
+        let (node, _) = scene.places();
+        scene.lab.cut(node);
         thread::sleep(Duration::from_millis(1_000 + scene.draw(3_000)));
-        scene.lab.heal(board);
+        scene.lab.heal(node);
     }),
     ("it is backed up, killed, and restored", |scene| {
         let (_, witness) = scene.places();
@@ -188,14 +188,14 @@ impl Scene {
     fn places(&self) -> (u8, u8) {
         self.lab.wait("it runs", || self.home().is_some());
         let home = self.home().expect("it runs");
-        let others: Vec<u8> = (1..=self.lab.boards).filter(|board| *board != home).collect();
+        let others: Vec<u8> = (1..=self.lab.nodes).filter(|node| *node != home).collect();
         let other = usize::try_from(self.draw(others.len() as u64)).expect("a small number");
         (home, others[other])
     }
 
     /// The node where the service's task runs.
     fn home(&self) -> Option<u8> {
-        (1..=self.lab.boards).find_map(|board| self.lab.running(board, "db").first().copied())
+        (1..=self.lab.nodes).find_map(|node| self.lab.running(node, "db").first().copied())
     }
 
     fn servers(&self) -> BTreeSet<u32> {
@@ -209,20 +209,20 @@ impl Scene {
         }
     }
 
-    fn command(&self, board: u8, arguments: &[&str]) -> Command {
+    fn command(&self, node: u8, arguments: &[&str]) -> Command {
         let mut command = Command::new(binary());
-        command.env("DOCKER_HOST", self.lab.docker_host(board)).args(arguments);
+        command.env("DOCKER_HOST", self.lab.docker_host(node)).args(arguments);
         command
     }
 
     /// Runs `bramble` against a node, and panics if it fails.
-    fn must(&self, board: u8, arguments: &[&str]) {
-        let output: Output = self.command(board, arguments).output().expect("bramble starts");
+    fn must(&self, node: u8, arguments: &[&str]) {
+        let output: Output = self.command(node, arguments).output().expect("bramble starts");
         assert!(output.status.success(), "bramble {arguments:?}: {}", both(&output));
     }
 
-    fn begin(&self, board: u8, arguments: &[&str]) -> Child {
-        let mut command = self.command(board, arguments);
+    fn begin(&self, node: u8, arguments: &[&str]) -> Child {
+        let mut command = self.command(node, arguments);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command.spawn().expect("bramble starts")
     }
@@ -262,8 +262,8 @@ fn write_image(archive: &Path) {
 /// The database's socket path on each node.
 fn sockets(lab: &Lab) -> Vec<PathBuf> {
     let volume =
-        |board: u8| lab.directory().join(board.to_string()).join("data/volumes/db/data/socket");
-    (1..=lab.boards).map(volume).collect()
+        |node: u8| lab.directory().join(node.to_string()).join("data/volumes/db/data/socket");
+    (1..=lab.nodes).map(volume).collect()
 }
 
 /// The PIDs of all database servers in a lab, on any node and volume.

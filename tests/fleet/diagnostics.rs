@@ -154,10 +154,10 @@ fn logs_and_doctor_work_without_a_quorum() {
 
 fn voters(lab: &Lab) -> Vec<u8> {
     let votes = |node: &u8| {
-        let board = lab.get(*node, "/bramble/board").unwrap_or_default();
-        board["consensus"]["voters"].as_array().is_some_and(|ids| ids.contains(&board["node"]))
+        let member = lab.get(*node, "/bramble/board").unwrap_or_default();
+        member["consensus"]["voters"].as_array().is_some_and(|ids| ids.contains(&member["node"]))
     };
-    (1..=lab.boards).filter(votes).collect()
+    (1..=lab.nodes).filter(votes).collect()
 }
 
 #[test]

@@ -15,7 +15,7 @@ const BLOCK: u64 = 4096;
 
 /// A small ext4 file system for a lab node's data. It must outlive the lab.
 pub struct Disk {
-    board: u8,
+    node: u8,
     /// The mount point. It is outside the lab's directory, where the supervisor unmounts
     /// everything.
     directory: PathBuf,
@@ -24,25 +24,25 @@ pub struct Disk {
 
 impl Disk {
     /// Moves a node's data to a disk of the given size, while the node is powered off.
-    pub fn give(lab: &Lab, board: u8, mebibytes: u64) -> Self {
-        let directory = PathBuf::from(format!("{}-disk{board}", lab.directory().display()));
+    pub fn give(lab: &Lab, node: u8, mebibytes: u64) -> Self {
+        let directory = PathBuf::from(format!("{}-disk{node}", lab.directory().display()));
         let image = directory.with_extension("image");
-        let data = lab.directory().join(board.to_string()).join("data");
-        lab.kill(board);
+        let data = lab.directory().join(node.to_string()).join("data");
+        lab.kill(node);
         fs::create_dir(&directory).expect("a mount point");
         File::create(&image).and_then(|file| file.set_len(mebibytes << 20)).expect("a file");
         run("mkfs.ext4", &["-q", "-m", "0", "-b", "4096"], &[&image]);
         run("mount", &["-o", "loop,noatime"], &[&image, &directory]);
-        let disk = Self { board, directory, image };
+        let disk = Self { node, directory, image };
         run("cp", &["-a"], &[&data.join("."), &disk.directory]);
         fs::remove_dir_all(&data).expect("the data is moved");
         std::os::unix::fs::symlink(&disk.directory, &data).expect("the data is found");
-        lab.start(board);
+        lab.start(node);
         disk
     }
 
-    pub fn board(&self) -> u8 {
-        self.board
+    pub fn node(&self) -> u8 {
+        self.node
     }
 
     /// Fills the disk, leaving `left` bytes.

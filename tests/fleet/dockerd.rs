@@ -39,7 +39,7 @@ impl Dockerd {
         let programs = std::env::var("BRAMBLE_DOCKERD_PATH").expect("tests/run sets it");
         let path = format!("{programs}:{}", std::env::var("PATH").expect("a search path"));
         Self::by(
-            lab.on_board(node, "dockerd")
+            lab.on_node(node, "dockerd")
                 .env("PATH", path)
                 .args(["--storage-driver=vfs", "--init-path=/usr/bin/tini-static"]),
         )

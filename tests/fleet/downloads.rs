@@ -37,13 +37,13 @@ impl Registry {
         server.arg("serve").arg(&config).stdout(Stdio::null()).stderr(Stdio::null());
         let server = server.spawn().expect("docker-registry is installed (tests/run installs it)");
         // Allow plain HTTP to the registry.
-        for board in 1..=lab.boards {
-            let path = lab.directory().join(board.to_string()).join("bramble.toml");
+        for node in 1..=lab.nodes {
+            let path = lab.directory().join(node.to_string()).join("bramble.toml");
             let config = fs::read_to_string(&path).expect("the node has a configuration");
             let more = format!("\n[images]\ninsecure_registries = [\"{REGISTRY}\"]\n");
             fs::write(&path, config + &more).expect("it can be written");
-            lab.kill(board);
-            lab.start(board);
+            lab.kill(node);
+            lab.start(node);
         }
         lab.wait_until_whole();
         Self { computer, server }

@@ -17,17 +17,17 @@ fn replaces_what_ran_on(choose: impl Fn(u8, u8) -> bool, what: &str) {
     for run in 0..figures::rounds(10) {
         lab.wait_until_whole();
         lab.wait("six tasks on three nodes", || {
-            let boards = lab.running(1, "web");
-            boards.len() == 6 && (1..=3).all(|board| boards.contains(&board))
+            let nodes = lab.running(1, "web");
+            nodes.len() == 6 && (1..=3).all(|node| nodes.contains(&node))
         });
         let leader = lab.leader(1).expect("there is a leader");
-        let victim = (1..=3).find(|board| choose(*board, leader)).expect("a node to cut");
-        let witness = (1..=3).find(|board| *board != victim).expect("a node that stays");
+        let victim = (1..=3).find(|node| choose(*node, leader)).expect("a node to cut");
+        let witness = (1..=3).find(|node| *node != victim).expect("a node that stays");
         let cut = Instant::now();
         lab.cut(victim);
         lab.wait("six tasks run elsewhere", || {
-            let boards = lab.running(witness, "web");
-            boards.len() == 6 && !boards.contains(&victim)
+            let nodes = lab.running(witness, "web");
+            nodes.len() == 6 && !nodes.contains(&victim)
         });
         let took = cut.elapsed().as_secs_f64();
         println!("run {run}: board {victim} cut, leader {leader}, six Running after {took:.2} s");
@@ -41,13 +41,13 @@ fn replaces_what_ran_on(choose: impl Fn(u8, u8) -> bool, what: &str) {
 #[test]
 fn replicas_of_a_lost_follower_run_elsewhere() {
     let what = "failover-follower";
-    replaces_what_ran_on(|board, leader| board != leader, what);
+    replaces_what_ran_on(|node, leader| node != leader, what);
 }
 
 #[test]
 fn replicas_of_a_lost_leader_run_elsewhere() {
     let what = "failover-leader";
-    replaces_what_ran_on(|board, leader| board == leader, what);
+    replaces_what_ran_on(|node, leader| node == leader, what);
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn power_cuts_do_not_use_up_restart_attempts() {
 }
 
 /// A node that runs three tasks.
-fn busy_board() -> Lab {
+fn busy_node() -> Lab {
     let lab = Lab::with_whoami(1);
     let create = ["service", "create", "--quiet", "--name", "web", "--replicas", "3"];
     lab.docker(1, &[&create[..], &["--network", "host", "whoami"]].concat());
@@ -116,7 +116,7 @@ fn busy_board() -> Lab {
 
 #[test]
 fn a_daemon_adopts_its_containers_after_a_crash() {
-    let lab = busy_board();
+    let lab = busy_node();
     let before = lab.container_processes(1);
     for _ in 0..5 {
         let daemon = lab.daemon(1);
@@ -130,7 +130,7 @@ fn a_daemon_adopts_its_containers_after_a_crash() {
 
 #[test]
 fn a_hung_daemon_is_replaced_and_its_containers_keep_running() {
-    let lab = busy_board();
+    let lab = busy_node();
     let before = lab.container_processes(1);
     let own = lab.own_processes(1);
     let daemon = own.iter().find(|pid| **pid != lab.supervisor(1)).expect("it runs").to_string();

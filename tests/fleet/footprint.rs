@@ -25,14 +25,14 @@ pub(crate) fn memory(processes: &[u32], field: &str) -> f64 {
 }
 
 /// The resident memory of a node's supervisor and daemon, in bytes.
-pub(crate) fn resident(lab: &Lab, board: u8) -> f64 {
-    memory(&lab.own_processes(board), "Rss:")
+pub(crate) fn resident(lab: &Lab, node: u8) -> f64 {
+    memory(&lab.own_processes(node), "Rss:")
 }
 
 /// Each entry of the nodes' data directories with its change time, which every write advances. A
 /// process's I/O counters would include access times and its log, which an appliance does not store.
 fn change_times(lab: &Lab) -> BTreeSet<String> {
-    let data = (1..=lab.boards).map(|board| lab.socket(board).with_file_name("data/"));
+    let data = (1..=lab.nodes).map(|node| lab.socket(node).with_file_name("data/"));
     let found = Command::new("find").args(data).args(["-printf", "%p %C@\n"]).output();
     let found = found.expect("find starts");
     assert!(found.status.success(), "{found:?}");

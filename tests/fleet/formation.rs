@@ -40,11 +40,11 @@ fn a_node_that_lost_power_rejoins_with_its_identity_and_data() {
         1,
         &["service", "create", "--quiet", "--name", "kept", "--network", "host", "whoami"],
     );
-    for board in 1..=3 {
-        lab.kill(board);
+    for node in 1..=3 {
+        lab.kill(node);
     }
-    for board in 1..=3 {
-        lab.start(board);
+    for node in 1..=3 {
+        lab.start(node);
     }
     lab.wait_until_whole();
     let after = lab.docker(1, &["node", "ls", "--format", "{{.ID}} {{.Hostname}}"]);

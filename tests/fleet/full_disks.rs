@@ -12,20 +12,20 @@ const CREATE: &[&str] =
 #[test]
 fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() {
     let lab = Lab::with_whoami(3);
-    let disks: Vec<Disk> = (1..=3).map(|board| Disk::give(&lab, board, 160)).collect();
+    let disks: Vec<Disk> = (1..=3).map(|node| Disk::give(&lab, node, 160)).collect();
     lab.wait_until_whole();
     for name in ["one", "two", "three"] {
         lab.docker(1, &[CREATE, &[name, "whoami"]].concat());
     }
-    let problem = |board: &str| {
+    let problem = |node: &str| {
         let labels = "{{index .Description.Engine.Labels \"board.problems\"}}";
-        lab.docker(1, &["node", "inspect", board, "--format", labels])
+        lab.docker(1, &["node", "inspect", node, "--format", labels])
     };
     disks[1].fill(12 << 20);
     lab.wait("all nodes report low disk space on node 2", || {
         problem("board2").contains("the disk is nearly full")
     });
-    let daemons = || (1..=3).map(|board| lab.daemon(board)).collect::<Vec<_>>();
+    let daemons = || (1..=3).map(|node| lab.daemon(node)).collect::<Vec<_>>();
     let before = daemons();
     disks.iter().for_each(|disk| disk.fill(0));
     let create = || lab.try_docker(1, &[CREATE, &["four", "whoami"]].concat());
@@ -51,7 +51,7 @@ fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() 
     let listed = lab.docker(leader, &["service", "ls", "--format", "{{.Name}}"]);
     assert_eq!(listed.trim(), "three");
     let others = |daemons: Vec<Option<u32>>| {
-        (1..=3).zip(daemons).filter(|(board, _)| *board != leader).collect::<Vec<_>>()
+        (1..=3).zip(daemons).filter(|(node, _)| *node != leader).collect::<Vec<_>>()
     };
     assert_eq!(others(daemons()), others(before), "no daemon has exited");
     disks.iter().for_each(Disk::clear);

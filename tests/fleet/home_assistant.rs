@@ -36,7 +36,7 @@ impl Home {
         let directory = lab.directory().join("home-assistant");
         fs::create_dir(&directory).expect("a directory");
         let mut process = lab
-            .on_board(3, &python.to_string_lossy())
+            .on_node(3, &python.to_string_lossy())
             .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/home_assistant/home.py"))
             .env("BROKER", "10.67.0.3")
             .env("FOLDER", directory)
@@ -102,8 +102,8 @@ fn home_assistant_shows_and_controls_nodes_and_services() {
     let lab = reporting();
     let _broker = Broker::start(&lab);
     let mut home = Home::start(&lab);
-    for board in 1..=3 {
-        let name = format!("board{board}");
+    for node in 1..=3 {
+        let name = format!("board{node}");
         lab.wait("each node is a device", || {
             home.shows(&format!("sensor.{name}_state"), "ready")
                 && home.shows(&format!("binary_sensor.{name}_problems"), "off")

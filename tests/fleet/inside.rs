@@ -31,30 +31,30 @@ fn lab_with_box() -> Lab {
 #[test]
 fn a_container_is_accessible_through_any_node() {
     let lab = lab_with_box();
-    for board in [1, 2] {
+    for node in [1, 2] {
         let exec = |line: &str| {
-            lab.try_docker(board, &["exec", "-w", "/tmp", "box", "busybox", "sh", "-c", line])
+            lab.try_docker(node, &["exec", "-w", "/tmp", "box", "busybox", "sh", "-c", line])
         };
         let said = exec("busybox pwd; echo no >&2; exit 7");
         assert_eq!(said.status.code(), Some(7), "{}", both(&said));
         assert_eq!((&said.stdout[..], &said.stderr[..]), (&b"/tmp\n"[..], &b"no\n"[..]));
-        let missing = lab.try_docker(board, &["exec", "box", "no-such-program"]);
+        let missing = lab.try_docker(node, &["exec", "box", "no-such-program"]);
         assert_eq!(missing.status.code(), Some(127), "{}", both(&missing));
-        assert_eq!(sent_through(&lab, board, 4 << 20), 4 << 20);
+        assert_eq!(sent_through(&lab, node, 4 << 20), 4 << 20);
         let terminal = "stty rows 33 cols 101; docker exec -it box busybox stty size";
         let shown = Command::new("script")
-            .env("DOCKER_HOST", format!("unix://{}", lab.socket(board).display()))
+            .env("DOCKER_HOST", format!("unix://{}", lab.socket(node).display()))
             .args(["-qec", terminal, "/dev/null"])
             .stdin(Stdio::null())
             .output()
             .expect("these tests need `script`");
         assert!(both(&shown).contains("33 101"), "{}", both(&shown));
-        files_go_both_ways(&lab, board);
-        assert!(lab.docker(board, &["top", "box", "-o", "pid,cmd"]).contains("sleep 1000"));
-        let used = lab.docker(board, &["stats", "--no-stream", "--format", "{{.PIDs}}", "box"]);
+        files_go_both_ways(&lab, node);
+        assert!(lab.docker(node, &["top", "box", "-o", "pid,cmd"]).contains("sleep 1000"));
+        let used = lab.docker(node, &["stats", "--no-stream", "--format", "{{.PIDs}}", "box"]);
         assert_eq!(used.trim(), "1");
-        assert!(lab.docker(board, &["diff", "box"]).contains("A /tmp/in"));
-        assert_eq!(lab.try_docker(board, &["exec", "nobody", "true"]).status.code(), Some(1));
+        assert!(lab.docker(node, &["diff", "box"]).contains("A /tmp/in"));
+        assert_eq!(lab.try_docker(node, &["exec", "nobody", "true"]).status.code(), Some(1));
     }
     lab.docker(2, &["stop", "box"]);
     files_go_both_ways(&lab, 2);
@@ -65,9 +65,9 @@ fn a_container_is_accessible_through_any_node() {
 }
 
 /// Sends `bytes` bytes through the container, and returns the number echoed.
-fn sent_through(lab: &Lab, board: u8, bytes: usize) -> usize {
+fn sent_through(lab: &Lab, node: u8, bytes: usize) -> usize {
     let mut client = Command::new("docker")
-        .env("DOCKER_HOST", format!("unix://{}", lab.socket(board).display()))
+        .env("DOCKER_HOST", format!("unix://{}", lab.socket(node).display()))
         .args(["exec", "-i", "box", "busybox", "cat"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -81,13 +81,13 @@ fn sent_through(lab: &Lab, board: u8, bytes: usize) -> usize {
 }
 
 /// Copies files to and from the container's root file system and a volume.
-fn files_go_both_ways(lab: &Lab, board: u8) {
+fn files_go_both_ways(lab: &Lab, node: u8) {
     let (there, back) = (lab.directory().join("in"), lab.directory().join("out"));
     fs::write(&there, "text").expect("a file");
     for directory in ["/tmp", "/data"] {
         let target = format!("box:{directory}/");
-        lab.docker(board, &["cp", there.to_str().expect("a path"), &target]);
-        lab.docker(board, &["cp", &format!("{target}in"), back.to_str().expect("a path")]);
+        lab.docker(node, &["cp", there.to_str().expect("a path"), &target]);
+        lab.docker(node, &["cp", &format!("{target}in"), back.to_str().expect("a path")]);
         assert_eq!(fs::read_to_string(&back).expect("it was copied"), "text");
         fs::remove_file(&back).expect("it exists");
     }

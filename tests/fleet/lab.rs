@@ -28,7 +28,7 @@ pub struct Lab {
     directory: PathBuf,
     /// The network namespace of the host that the lab is connected to.
     machine: Option<PathBuf>,
-    pub boards: u8,
+    pub nodes: u8,
     /// The output of `bramble lab up`.
     pub said: String,
 }
@@ -36,21 +36,21 @@ pub struct Lab {
 impl Lab {
     /// Starts a lab and waits until it forms a cluster, as `bramble lab up` does. Its network is
     /// isolated in both directions.
-    pub fn up(boards: u8) -> Self {
-        Self::new(boards, None, &[])
+    pub fn up(nodes: u8) -> Self {
+        Self::new(nodes, None, &[])
     }
 
     /// As [`Self::up`], but connected to the host with the network namespace `machine`.
-    pub fn on(machine: &Path, boards: u8) -> Self {
-        Self::new(boards, Some(machine.to_owned()), &[])
+    pub fn on(machine: &Path, nodes: u8) -> Self {
+        Self::new(nodes, Some(machine.to_owned()), &[])
     }
 
     /// Starts standalone nodes.
-    pub fn by_hand(boards: u8) -> Self {
-        Self::new(boards, None, &["--by-hand"])
+    pub fn by_hand(nodes: u8) -> Self {
+        Self::new(nodes, None, &["--by-hand"])
     }
 
-    fn new(boards: u8, machine: Option<PathBuf>, more: &[&str]) -> Self {
+    fn new(nodes: u8, machine: Option<PathBuf>, more: &[&str]) -> Self {
         assert!(
             is_root(),
             "the fleet tests make network namespaces and containers: run them as root"
@@ -58,15 +58,15 @@ impl Lab {
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         let directory = PathBuf::from(format!("/run/bramble-fleet-{}-{number}", std::process::id()));
         let isolated: &[&str] = if machine.is_none() { &["--isolated"] } else { &[] };
-        let mut lab = Self { directory, machine, boards, said: String::new() };
-        let boards = boards.to_string();
-        lab.said = lab.bramble(&[&["lab", "up", "--boards", &boards], isolated, more].concat());
+        let mut lab = Self { directory, machine, nodes, said: String::new() };
+        let nodes = nodes.to_string();
+        lab.said = lab.bramble(&[&["lab", "up", "--boards", &nodes], isolated, more].concat());
         lab
     }
 
     /// A lab with the `whoami` image loaded on its first node and visible to all nodes.
-    pub fn with_whoami(boards: u8) -> Self {
-        let lab = Self::up(boards);
+    pub fn with_whoami(nodes: u8) -> Self {
+        let lab = Self::up(nodes);
         let archive = lab.directory.join("whoami.tar");
         let archive = archive.to_str().expect("a path");
         if figures::are_wanted() {
@@ -107,40 +107,40 @@ impl Lab {
     }
 
     /// Runs the Docker CLI against a node, and panics if it fails.
-    pub fn docker(&self, board: u8, arguments: &[&str]) -> String {
-        let output = self.try_docker(board, arguments);
+    pub fn docker(&self, node: u8, arguments: &[&str]) -> String {
+        let output = self.try_docker(node, arguments);
         assert!(output.status.success(), "docker {arguments:?}: {}", both(&output));
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    pub fn try_docker(&self, board: u8, arguments: &[&str]) -> Output {
+    pub fn try_docker(&self, node: u8, arguments: &[&str]) -> Output {
         let mut command = Command::new("docker");
-        command.env("DOCKER_HOST", self.docker_host(board)).args(arguments);
+        command.env("DOCKER_HOST", self.docker_host(node)).args(arguments);
         command.output().expect("the docker client is installed (tests/run installs it)")
     }
 
     /// A command on a node's network.
-    pub fn on_board(&self, board: u8, program: &str) -> Command {
+    pub fn on_node(&self, node: u8, program: &str) -> Command {
         let mut command = Command::new("nsenter");
-        command.arg(format!("--net={}", self.network(board).display())).arg(program);
+        command.arg(format!("--net={}", self.network(node).display())).arg(program);
         command
     }
 
     /// A node's network namespace.
-    pub fn network(&self, board: u8) -> PathBuf {
-        self.directory.join("net").join(board.to_string())
+    pub fn network(&self, node: u8) -> PathBuf {
+        self.directory.join("net").join(node.to_string())
     }
 
-    pub fn cut(&self, board: u8) {
-        self.bramble(&["lab", "cut", &board.to_string()]);
+    pub fn cut(&self, node: u8) {
+        self.bramble(&["lab", "cut", &node.to_string()]);
     }
 
-    pub fn heal(&self, board: u8) {
-        self.bramble(&["lab", "heal", &board.to_string()]);
+    pub fn heal(&self, node: u8) {
+        self.bramble(&["lab", "heal", &node.to_string()]);
     }
 
-    pub fn kill(&self, board: u8) {
-        self.bramble(&["lab", "kill", &board.to_string()]);
+    pub fn kill(&self, node: u8) {
+        self.bramble(&["lab", "kill", &node.to_string()]);
     }
 
     /// Powers a node off and empties its disk.
@@ -151,57 +151,57 @@ impl Lab {
         std::fs::create_dir_all(data.join("paths")).unwrap();
     }
 
-    pub fn start(&self, board: u8) {
-        self.bramble(&["lab", "start", &board.to_string()]);
+    pub fn start(&self, node: u8) {
+        self.bramble(&["lab", "start", &node.to_string()]);
     }
 
     /// Restarts a node with modified settings.
-    pub fn configure(&self, board: u8, change: impl FnOnce(String) -> String) {
-        let file = self.directory.join(board.to_string()).join("bramble.toml");
+    pub fn configure(&self, node: u8, change: impl FnOnce(String) -> String) {
+        let file = self.directory.join(node.to_string()).join("bramble.toml");
         let text = std::fs::read_to_string(&file).expect("the node has a configuration");
         std::fs::write(file, change(text)).expect("it is written");
-        self.kill(board);
-        self.start(board);
+        self.kill(node);
+        self.start(node);
     }
 
     /// Makes a node without a key request approval to join, as an appliance does.
-    pub fn have_ask(&self, board: u8) {
-        self.configure(board, |text| text.replace("[cluster]", "") + "\n[cluster]\nask = true\n");
+    pub fn have_ask(&self, node: u8) {
+        self.configure(node, |text| text.replace("[cluster]", "") + "\n[cluster]\nask = true\n");
     }
 
-    pub fn crash(&self, board: u8) {
-        self.bramble(&["lab", "crash", &board.to_string()]);
+    pub fn crash(&self, node: u8) {
+        self.bramble(&["lab", "crash", &node.to_string()]);
     }
 
     /// Sends a GET request to a node. Returns `None` unless it succeeds with JSON.
-    pub fn get(&self, board: u8, path: &str) -> Option<Value> {
-        let answer = ask(&self.socket(board), "GET", path, None, Duration::from_secs(5))?;
+    pub fn get(&self, node: u8, path: &str) -> Option<Value> {
+        let answer = ask(&self.socket(node), "GET", path, None, Duration::from_secs(5))?;
         (answer.status == 200).then_some(answer.body)
     }
 
-    /// The leader, as `board` sees it.
-    pub fn leader(&self, board: u8) -> Option<u8> {
-        let nodes = self.get(board, "/nodes")?;
+    /// The leader, as `node` sees it.
+    pub fn leader(&self, node: u8) -> Option<u8> {
+        let nodes = self.get(node, "/nodes")?;
         let leader =
             nodes.as_array()?.iter().find(|node| node["ManagerStatus"]["Leader"] == true)?;
         number_of(leader)
     }
 
     /// The node of each running task that is desired to run.
-    pub fn running(&self, board: u8, service: &str) -> Vec<u8> {
+    pub fn running(&self, node: u8, service: &str) -> Vec<u8> {
         let filters = format!("/tasks?filters=%7B%22service%22%3A%7B%22{service}%22%3Atrue%7D%7D");
-        let (Some(tasks), Some(nodes)) = (self.get(board, &filters), self.get(board, "/nodes"))
+        let (Some(tasks), Some(nodes)) = (self.get(node, &filters), self.get(node, "/nodes"))
         else {
             return Vec::new();
         };
         let is_running = |task: &&Value| {
             task["DesiredState"] == "running" && task["Status"]["State"] == "running"
         };
-        let board_of = |task: &Value| {
+        let node_of = |task: &Value| {
             let node = nodes.as_array()?.iter().find(|node| node["ID"] == task["NodeID"])?;
             number_of(node)
         };
-        tasks.as_array().into_iter().flatten().filter(is_running).filter_map(board_of).collect()
+        tasks.as_array().into_iter().flatten().filter(is_running).filter_map(node_of).collect()
     }
 
     /// Waits for a condition and returns how long that took.
@@ -222,76 +222,76 @@ impl Lab {
     /// Waits until every node reports all nodes as Ready and there is a leader.
     pub fn wait_until_whole(&self) {
         self.wait("all nodes Ready", || {
-            (1..=self.boards).all(|board| {
-                let Some(nodes) = self.get(board, "/nodes") else { return false };
-                if self.leader(board).is_none() {
+            (1..=self.nodes).all(|node| {
+                let Some(nodes) = self.get(node, "/nodes") else { return false };
+                if self.leader(node).is_none() {
                     return false;
                 }
                 let ready = |node: &&Value| node["Status"]["State"] == "ready";
                 nodes.as_array().is_some_and(|nodes| {
-                    nodes.iter().filter(ready).count() == usize::from(self.boards)
+                    nodes.iter().filter(ready).count() == usize::from(self.nodes)
                 })
             })
         });
     }
 
     /// The PID of a node's supervisor, in the test's PID namespace.
-    pub fn supervisor(&self, board: u8) -> u32 {
-        self.try_supervisor(board).expect("the node has power")
+    pub fn supervisor(&self, node: u8) -> u32 {
+        self.try_supervisor(node).expect("the node has power")
     }
 
-    fn try_supervisor(&self, board: u8) -> Option<u32> {
-        let text = std::fs::read_to_string(self.directory.join(board.to_string()).join("pid"));
+    fn try_supervisor(&self, node: u8) -> Option<u32> {
+        let text = std::fs::read_to_string(self.directory.join(node.to_string()).join("pid"));
         text.ok()?.trim().parse().ok()
     }
 
     /// A node's daemon, if one runs.
-    pub fn daemon(&self, board: u8) -> Option<u32> {
-        children(self.try_supervisor(board)?).into_iter().find(|pid| {
+    pub fn daemon(&self, node: u8) -> Option<u32> {
+        children(self.try_supervisor(node)?).into_iter().find(|pid| {
             let arguments = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
             arguments.split(|byte| *byte == 0).any(|argument| argument == b"--kept")
         })
     }
 
     /// The supervisor and the daemon of a node.
-    pub fn own_processes(&self, board: u8) -> Vec<u32> {
-        std::iter::once(self.supervisor(board)).chain(self.daemon(board)).collect()
+    pub fn own_processes(&self, node: u8) -> Vec<u32> {
+        std::iter::once(self.supervisor(node)).chain(self.daemon(node)).collect()
     }
 
     /// The init processes of a node's containers.
-    pub fn container_processes(&self, board: u8) -> Vec<u32> {
-        let own = self.own_processes(board);
-        children(self.supervisor(board)).into_iter().filter(|pid| !own.contains(pid)).collect()
+    pub fn container_processes(&self, node: u8) -> Vec<u32> {
+        let own = self.own_processes(node);
+        children(self.supervisor(node)).into_iter().filter(|pid| !own.contains(pid)).collect()
     }
 
     /// The nodes' logs, for failure messages.
     pub fn story(&self) -> String {
         let mut story = String::new();
-        for board in 1..=self.boards {
-            let log = std::fs::read_to_string(self.directory.join(board.to_string()).join("log"));
+        for node in 1..=self.nodes {
+            let log = std::fs::read_to_string(self.directory.join(node.to_string()).join("log"));
             let log = log.unwrap_or_default();
             let tail: Vec<&str> = log.lines().rev().take(25).collect();
-            story.push_str(&format!("-- board {board}\n"));
+            story.push_str(&format!("-- board {node}\n"));
             story.extend(tail.into_iter().rev().map(|line| format!("{line}\n")));
         }
         story
     }
 
     /// A node's API socket.
-    pub fn socket(&self, board: u8) -> PathBuf {
-        self.directory.join(board.to_string()).join("bramble.sock")
+    pub fn socket(&self, node: u8) -> PathBuf {
+        self.directory.join(node.to_string()).join("bramble.sock")
     }
 
-    pub fn docker_host(&self, board: u8) -> String {
-        format!("unix://{}", self.socket(board).display())
+    pub fn docker_host(&self, node: u8) -> String {
+        format!("unix://{}", self.socket(node).display())
     }
 }
 
 impl Drop for Lab {
     fn drop(&mut self) {
         // The supervisor restarts a daemon that panicked, so a test could pass all the same.
-        let panic = (1..=self.boards).find_map(|board| {
-            let log = std::fs::read(self.directory.join(board.to_string()).join("log")).ok()?;
+        let panic = (1..=self.nodes).find_map(|node| {
+            let log = std::fs::read(self.directory.join(node.to_string()).join("log")).ok()?;
             let log = String::from_utf8_lossy(&log);
             Some(log[log.find("panicked at")?..].lines().take(2).collect::<String>())
         });

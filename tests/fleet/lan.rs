@@ -73,7 +73,7 @@ impl Drop for Router {
 }
 
 fn ip(lab: &Lab, node: u8, arguments: &str) -> String {
-    let output = lab.on_board(node, "ip").args(arguments.split(' ')).output().unwrap();
+    let output = lab.on_node(node, "ip").args(arguments.split(' ')).output().unwrap();
     assert!(output.status.success(), "ip {arguments}: {}", both(&output));
     both(&output)
 }

@@ -21,7 +21,7 @@ fn serve(nodes: u8) -> Project {
 /// Runs a shell line in the first node's network namespace.
 #[track_caller]
 fn on_host(project: &Project, line: &str) -> String {
-    let output = project.lab.on_board(1, "sh").args(["-ec", line]).output().unwrap();
+    let output = project.lab.on_node(1, "sh").args(["-ec", line]).output().unwrap();
     assert!(output.status.success(), "{line}: {}", both(&output));
     both(&output)
 }

@@ -25,7 +25,7 @@ struct Server(Child);
 
 impl Server {
     fn start(project: &Project, line: &str) -> Self {
-        let mut shell = project.lab.on_board(1, "sh");
+        let mut shell = project.lab.on_node(1, "sh");
         shell.args(["-c", &format!("cd '{}' && exec {line}", project.run("pwd"))]);
         Self(shell.stdin(Stdio::piped()).spawn().unwrap())
     }

@@ -81,8 +81,8 @@ impl Machine {
         self.run(name, &format!("ping -q -c 1 -W 1 {address}")).status.success()
     }
 
-    fn lab(&self, boards: u8) -> Lab {
-        Lab::on(&self.network(MACHINE), boards)
+    fn lab(&self, nodes: u8) -> Lab {
+        Lab::on(&self.network(MACHINE), nodes)
     }
 
     /// All of the host's network state that a lab could change.
@@ -127,8 +127,8 @@ fn a_lab_is_reachable_only_from_its_host_has_egress_and_cleans_up() {
         machine.must(name, "ip route del unreachable 10.67.0.0/16");
     }
 
-    let board = lab.directory().join("1/resolv.conf");
-    fs::write(&board, "nameserver 192.0.2.53\n").expect("the node has resolvers of its own");
+    let node = lab.directory().join("1/resolv.conf");
+    fs::write(&node, "nameserver 192.0.2.53\n").expect("the node has resolvers of its own");
     let seen = fs::read_to_string(format!("/proc/{}/root/etc/resolv.conf", lab.supervisor(1)));
     assert_eq!(seen.expect("the node has the file"), "nameserver 192.0.2.53\n");
 

@@ -12,7 +12,7 @@ mod applications;
 mod attachable;
 mod backups;
 mod bad_input;
-mod board_networks;
+mod node_networks;
 mod build;
 mod by_hand;
 mod catalog;

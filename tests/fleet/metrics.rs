@@ -79,8 +79,8 @@ fn every_metric_that_popular_dashboards_query_is_exposed() {
     assert_eq!(complaints(&text), "");
     let all = read(&lab, "/metrics/cluster");
     assert_eq!(complaints(&all), "");
-    for board in ["board1", "board2"] {
-        let wanted = format!("node_uname_info{{instance=\"{board}\",nodename=\"{board}\"}}");
+    for node in ["board1", "board2"] {
+        let wanted = format!("node_uname_info{{instance=\"{node}\",nodename=\"{node}\"}}");
         assert!(all.lines().any(|line| is_of(line, &wanted)), "{wanted} is missing:\n{all}");
     }
     let targets = lab.get(2, "/metrics/targets").expect("the nodes");

@@ -110,16 +110,16 @@ fn a_published_port_nearly_matches_the_throughput_of_the_underlying_path() {
         lab.container_processes(2).into_iter().find(|it| *it != first).expect("it runs");
     let neighbour = PathBuf::from(format!("/proc/{neighbour}/ns/net"));
     let [task, program] = [first, lab.daemon(2).expect("it runs")].map(server_beside);
-    let board = |number, port| SocketAddr::from(([10, 67, 0, number], port));
+    let node = |number, port| SocketAddr::from(([10, 67, 0, number], port));
     let direct = (SocketAddr::from((ip, PORT)), &task);
     for (what, client, at, (plain, server)) in [
         ("port-local", neighbour, 2, direct),
         ("port-remote", lab.network(1), 1, direct),
         ("port-from-node", lab.network(2), 2, direct),
-        ("port-host-process", lab.network(1), 2, (board(2, PORT), &program)),
+        ("port-host-process", lab.network(1), 2, (node(2, PORT), &program)),
     ] {
         let [with, without] =
-            measure([(client.clone(), board(at, 8080), &task), (client, plain, server)]);
+            measure([(client.clone(), node(at, 8080), &task), (client, plain, server)]);
         println!(
             "a round trip takes {:.1} µs, and {:.1} without",
             with.round_trip, without.round_trip

@@ -21,7 +21,7 @@ use crate::{
     computer::Computer,
     lab::{Lab, both},
     network_costs::server_beside,
-    networks::{PACE, boards, port},
+    networks::{PACE, nodes, port},
 };
 
 /// The programs that the containers call by name.
@@ -31,8 +31,8 @@ const PROGRAMS: &[&str] =
 const WEB: &str = "hostname > /tmp/index.html; exec httpd -f -h /tmp";
 
 /// A lab with a `busybox` image.
-pub(crate) fn with_busybox(boards: u8) -> Lab {
-    load_busybox(Lab::up(boards))
+pub(crate) fn with_busybox(nodes: u8) -> Lab {
+    load_busybox(Lab::up(nodes))
 }
 
 pub(crate) fn load_busybox(lab: Lab) -> Lab {
@@ -62,35 +62,35 @@ fn create(lab: &Lab, name: &str, options: &[&str], line: &str) {
 
 /// A lab with four tasks on port 8080 and a client container on each node.
 fn with_web() -> Lab {
-    let lab = with_busybox(boards());
+    let lab = with_busybox(nodes());
     // Tests identify tasks by address, so use a large subnet: a /24 occasionally reuses addresses.
     lab.docker(1, &["network", "create", "--driver", "overlay", "--subnet=10.99.0.0/16", "back"]);
     create(&lab, "asker", &["--mode", "global", "--network", "back"], "exec sleep 9999");
     let options = ["--replicas", "4", "--network", "back", "--publish", "8080:80"];
     create(&lab, "web", &options, WEB);
-    lab.wait("the clients run", || (1..=lab.boards).all(|board| asker(&lab, board).is_some()));
+    lab.wait("the clients run", || (1..=lab.nodes).all(|node| asker(&lab, node).is_some()));
     lab.wait("all tasks respond", || all_are_known_and_answer(&lab));
     lab
 }
 
 /// The PID of a node's client container.
-fn asker(lab: &Lab, board: u8) -> Option<u32> {
-    lab.container_processes(board).into_iter().find(|pid| {
+fn asker(lab: &Lab, node: u8) -> Option<u32> {
+    lab.container_processes(node).into_iter().find(|pid| {
         let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline"));
         line.is_ok_and(|line| line.starts_with("sleep"))
     })
 }
 
 /// A command in the network namespace of a node's client container.
-fn in_asker(lab: &Lab, board: u8) -> Command {
-    let process = asker(lab, board).expect("the container runs");
+fn in_asker(lab: &Lab, node: u8) -> Command {
+    let process = asker(lab, node).expect("the container runs");
     let mut command = Command::new("nsenter");
     command.args(["--target", &process.to_string(), "--net"]);
     command
 }
 
-fn network_of_asker(lab: &Lab, board: u8) -> PathBuf {
-    format!("/proc/{}/ns/net", asker(lab, board).expect("the container runs")).into()
+fn network_of_asker(lab: &Lab, node: u8) -> PathBuf {
+    format!("/proc/{}/ns/net", asker(lab, node).expect("the container runs")).into()
 }
 
 /// Resolves a name with a container's resolver.
@@ -113,26 +113,26 @@ fn look_up(name: &str) -> io::Result<BTreeSet<Ipv4Addr>> {
     Ok(answer[question.len().min(length)..length].windows(14).filter_map(address).collect())
 }
 
-fn addresses(lab: &Lab, board: u8, name: &'static str) -> BTreeSet<Ipv4Addr> {
-    let asked = on(&network_of_asker(lab, board), move || look_up(name));
+fn addresses(lab: &Lab, node: u8, name: &'static str) -> BTreeSet<Ipv4Addr> {
+    let asked = on(&network_of_asker(lab, node), move || look_up(name));
     asked.join().expect("the request was sent").unwrap_or_default()
 }
 
 /// Whether every node resolves the same four tasks and gets a response from each.
 fn all_are_known_and_answer(lab: &Lab) -> bool {
-    are_known_and_answer(lab, &(1..=lab.boards).collect::<Vec<_>>())
+    are_known_and_answer(lab, &(1..=lab.nodes).collect::<Vec<_>>())
 }
 
-fn are_known_and_answer(lab: &Lab, boards: &[u8]) -> bool {
-    let known = addresses(lab, boards[0], "tasks.web");
+fn are_known_and_answer(lab: &Lab, nodes: &[u8]) -> bool {
+    let known = addresses(lab, nodes[0], "tasks.web");
     known.len() == 4
-        && boards.iter().all(|board| {
+        && nodes.iter().all(|node| {
             let answers = |ip: &Ipv4Addr| {
                 let address = (*ip, 80).into();
                 let ask = move || fetch(address, Duration::from_secs(1)).is_ok();
-                on(&network_of_asker(lab, *board), ask).join().expect("the request was sent")
+                on(&network_of_asker(lab, *node), ask).join().expect("the request was sent")
             };
-            addresses(lab, *board, "tasks.web") == known && known.iter().all(answers)
+            addresses(lab, *node, "tasks.web") == known && known.iter().all(answers)
         })
 }
 
@@ -147,34 +147,34 @@ impl LookUps {
     fn begin(lab: &Lab) -> Self {
         let ask = || Ok([look_up("tasks.web")?, look_up("web")?]);
         let begin =
-            |board| Asker::begin(&network_of_asker(lab, board), Duration::from_millis(100), ask);
-        Self { asking: (1..=lab.boards).map(begin).collect(), gone: Vec::new() }
+            |node| Asker::begin(&network_of_asker(lab, node), Duration::from_millis(100), ask);
+        Self { asking: (1..=lab.nodes).map(begin).collect(), gone: Vec::new() }
     }
 
     /// Records a short window in which these nodes must not resolve tasks removed since `before`.
-    fn watch(&mut self, lab: &Lab, boards: Vec<u8>, before: &BTreeSet<Ipv4Addr>) {
-        let (gone, from) = (before - &addresses(lab, boards[0], "tasks.web"), Instant::now());
+    fn watch(&mut self, lab: &Lab, nodes: Vec<u8>, before: &BTreeSet<Ipv4Addr>) {
+        let (gone, from) = (before - &addresses(lab, nodes[0], "tasks.web"), Instant::now());
         sleep(Duration::from_millis(400));
-        self.gone.push((boards, [from, Instant::now()], gone));
+        self.gone.push((nodes, [from, Instant::now()], gone));
     }
 
     fn judge(self) {
         assert!(self.gone.iter().any(|(_, _, gone)| !gone.is_empty()), "tasks were replaced");
-        for (board, asking) in (1..).zip(self.asking) {
+        for (node, asking) in (1..).zip(self.asking) {
             let answers = asking.end();
-            println!("board {board} asked {} times", answers.len());
+            println!("board {node} asked {} times", answers.len());
             assert!(answers.len() > 10);
             for (at, answer) in answers {
                 let [tasks, service] = answer.expect("the resolver responds");
                 assert!(
                     !tasks.is_empty() && !service.is_empty(),
-                    "a lookup failed on node {board}"
+                    "a lookup failed on node {node}"
                 );
-                for (boards, [from, to], gone) in &self.gone {
-                    let is_due = boards.contains(&board) && (*from..*to).contains(&at);
+                for (nodes, [from, to], gone) in &self.gone {
+                    let is_due = nodes.contains(&node) && (*from..*to).contains(&at);
                     assert!(
                         !is_due || tasks.is_disjoint(gone),
-                        "node {board}: {tasks:?}, gone: {gone:?}"
+                        "node {node}: {tasks:?}, gone: {gone:?}"
                     );
                 }
             }
@@ -193,16 +193,16 @@ fn no_dns_lookup_fails_during_or_after_a_link_outage() {
             running = lab.running(1, "web");
             running.len() == 4
         });
-        let (board, before) = (running[flap % 4], addresses(&lab, 1, "tasks.web"));
-        let others: Vec<u8> = (1..=lab.boards).filter(|other| *other != board).collect();
-        lab.cut(board);
+        let (node, before) = (running[flap % 4], addresses(&lab, 1, "tasks.web"));
+        let others: Vec<u8> = (1..=lab.nodes).filter(|other| *other != node).collect();
+        lab.cut(node);
         lab.wait("the others know the new tasks, and no other", || {
             are_known_and_answer(&lab, &others)
         });
         look_ups.watch(&lab, others, &before);
         // Occasionally outlast every connection timeout between nodes.
         sleep(Duration::from_secs(if flap % 10 == 9 { 10 } else { 0 }));
-        lab.heal(board);
+        lab.heal(node);
         lab.wait_until_whole();
         lab.wait("all nodes know all tasks, and no other", || all_are_known_and_answer(&lab));
     }
@@ -216,8 +216,8 @@ fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
     let before = addresses(&lab, 1, "web");
     let by_name = (*before.first().expect("the service has an address"), 80).into();
     let fetching: Vec<_> = (1..=3)
-        .flat_map(|board| {
-            [(lab.network(board % 3 + 1), port(board)), (network_of_asker(&lab, board), by_name)]
+        .flat_map(|node| {
+            [(lab.network(node % 3 + 1), port(node)), (network_of_asker(&lab, node), by_name)]
         })
         .map(|(network, address)| {
             let ask = move || fetch(address, Duration::from_secs(3));
@@ -232,7 +232,7 @@ fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
         lab.wait("all nodes know the new tasks, and no other", || {
             addresses(&lab, 1, "tasks.web").is_disjoint(&old) && all_are_known_and_answer(&lab)
         });
-        look_ups.watch(&lab, (1..=lab.boards).collect(), &old);
+        look_ups.watch(&lab, (1..=lab.nodes).collect(), &old);
         assert_eq!(addresses(&lab, 3, "web"), before, "a service keeps its address");
     }
     look_ups.judge();
@@ -253,13 +253,13 @@ fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
 #[test]
 fn no_packet_between_containers_of_two_nodes_is_lost_or_too_large() {
     let lab = with_web();
-    for board in 1..=3 {
-        for ip in addresses(&lab, board, "tasks.web").iter().map(Ipv4Addr::to_string) {
+    for node in 1..=3 {
+        for ip in addresses(&lab, node, "tasks.web").iter().map(Ipv4Addr::to_string) {
             // The packets fill the tunnel's MTU exactly and must not be fragmented.
             let send = ["-q", "-c", "100", "-i", "0.002", "-W", "5", "-M", "do", "-s", "1422", &ip];
-            let output = in_asker(&lab, board).arg("ping").args(send).output();
+            let output = in_asker(&lab, node).arg("ping").args(send).output();
             let said = both(&output.expect("nsenter starts"));
-            assert!(said.contains("100 received"), "node {board} to {ip}: {said}");
+            assert!(said.contains("100 received"), "node {node} to {ip}: {said}");
         }
     }
 }
@@ -268,9 +268,9 @@ fn no_packet_between_containers_of_two_nodes_is_lost_or_too_large() {
 #[test]
 fn containers_adapt_to_a_smaller_lan_mtu() {
     let lab = with_busybox(2);
-    for board in 1..=2 {
+    for node in 1..=2 {
         let narrow =
-            lab.on_board(board, "ip").args(["link", "set", "eth0", "mtu", "1380"]).status();
+            lab.on_node(node, "ip").args(["link", "set", "eth0", "mtu", "1380"]).status();
         assert!(narrow.is_ok_and(|status| status.success()));
     }
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
@@ -283,7 +283,7 @@ fn containers_adapt_to_a_smaller_lan_mtu() {
     });
     let by_name = addresses(&lab, 1, "web").pop_first().expect("an address");
     for (mut client, host) in
-        [(in_asker(&lab, 1), by_name.to_string()), (lab.on_board(1, "env"), port(1).to_string())]
+        [(in_asker(&lab, 1), by_name.to_string()), (lab.on_node(1, "env"), port(1).to_string())]
     {
         client.args([
             "curl",
@@ -312,21 +312,21 @@ fn containers_adapt_to_a_smaller_lan_mtu() {
 fn a_node_with_a_new_address_becomes_reachable_and_restarts_nothing() {
     let lab = with_web();
     let containers =
-        || (1..=lab.boards).map(|board| lab.container_processes(board)).collect::<Vec<_>>();
+        || (1..=lab.nodes).map(|node| lab.container_processes(node)).collect::<Vec<_>>();
     let (before, moving) = (containers(), lab.leader(1).expect("there is a leader"));
     let computer = Computer::beside(&lab);
     let load = [moving % 3 + 1, moving + 50]
-        .map(|board| Asker::fetching(&computer.network, PACE, port(board)));
+        .map(|node| Asker::fetching(&computer.network, PACE, port(node)));
     let moved = Instant::now();
     for change in [format!("del 10.67.0.{moving}/24"), format!("add 10.67.0.{}/24", moving + 50)] {
-        let mut command = lab.on_board(moving, "ip");
+        let mut command = lab.on_node(moving, "ip");
         command.arg("address").args(change.split(' ')).args(["dev", "eth0"]);
         assert!(command.status().is_ok_and(|status| status.success()), "{change}");
     }
     lab.wait("containers reach each other", || all_are_known_and_answer(&lab));
     let url = format!("http://10.67.0.{}:8080/", moving + 50);
     lab.wait("its port responds", || {
-        let mut command = lab.on_board(moving % 3 + 1, "curl");
+        let mut command = lab.on_node(moving % 3 + 1, "curl");
         let asked = command.args(["--silent", "--fail", "--max-time", "1", &url]);
         asked.output().is_ok_and(|output| output.status.success())
     });
@@ -352,7 +352,7 @@ chmod +x /tmp/cgi-bin/page; exec httpd -f -h /tmp"#;
 
 #[test]
 fn a_proxy_an_application_and_a_database_serve_requests_on_every_node() {
-    let lab = with_busybox(boards());
+    let lab = with_busybox(nodes());
     for network in ["front", "back"] {
         lab.docker(1, &["network", "create", "--driver", "overlay", network]);
     }
@@ -366,20 +366,20 @@ fn a_proxy_an_application_and_a_database_serve_requests_on_every_node() {
     let outside = ["--network", "front", "--publish", "8080:80"];
     let behind = ["--env", "BEHIND=application", "--env", "AT=/cgi-bin/page"];
     create(&lab, "proxy", &[&outside[..], &behind].concat(), PAGE);
-    let page = |board: u8| {
-        let url = format!("http://10.67.0.{board}:8080/cgi-bin/page");
-        let mut command = lab.on_board(board % 3 + 1, "curl");
+    let page = |node: u8| {
+        let url = format!("http://10.67.0.{node}:8080/cgi-bin/page");
+        let mut command = lab.on_node(node % 3 + 1, "curl");
         both(&command.args(["--silent", "--max-time", "5", &url]).output().expect("curl"))
     };
     let is_whole = |text: &str| {
         let lines: Vec<&str> = text.lines().collect();
         lines.len() == 3 && lines[..2] == ["application", "database"]
     };
-    lab.wait("every node responds", || (1..=lab.boards).all(|board| is_whole(&page(board))));
+    lab.wait("every node responds", || (1..=lab.nodes).all(|node| is_whole(&page(node))));
     let (before, containers) = (page(1), lab.container_processes(2));
     lab.docker(1, &["service", "update", "--detach", "--force", "database"]);
     lab.wait("the next database has the same rows", || {
-        lab.container_processes(2) != containers && (1..=3).all(|board| page(board) == before)
+        lab.container_processes(2) != containers && (1..=3).all(|node| page(node) == before)
     });
 }
 
@@ -411,7 +411,7 @@ fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
         in_asker(&lab, 1).args(["nft", "flush", "ruleset"]).status().is_ok_and(|it| it.success())
     );
     assert_eq!(addresses(&lab, 1, "asker").len(), 1);
-    let _of_the_board = server_beside(lab.daemon(1).expect("it runs"));
+    let _of_the_node = server_beside(lab.daemon(1).expect("it runs"));
     let reached = on(&network_of_asker(&lab, 1), || {
         [53, 9000].map(|port| {
             TcpStream::connect_timeout(&([127, 0, 0, 11], port).into(), Duration::from_secs(2))

@@ -24,18 +24,18 @@ use crate::{
 pub(crate) const PACE: Duration = Duration::from_millis(10);
 
 /// The number of nodes in the network tests.
-pub(crate) fn boards() -> u8 {
+pub(crate) fn nodes() -> u8 {
     figures::length("BRAMBLE_NETWORK_BOARDS", 3)
 }
 
 /// A node's port 8080.
-pub(crate) fn port(board: u8) -> SocketAddr {
-    ([10, 67, 0, board], 8080).into()
+pub(crate) fn port(node: u8) -> SocketAddr {
+    ([10, 67, 0, node], 8080).into()
 }
 
 /// A lab with five tasks on one network, published on port 8080.
 fn with_web() -> Lab {
-    let lab = Lab::with_whoami(boards());
+    let lab = Lab::with_whoami(nodes());
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
     let create = ["service", "create", "--quiet", "--name", "web", "--replicas", "5"];
     lab.docker(
@@ -46,23 +46,23 @@ fn with_web() -> Lab {
 }
 
 /// Sends requests from one node to another's published port, and returns the tasks that respond.
-fn answering_to(requests: usize, lab: &Lab, from: u8, board: u8) -> BTreeSet<String> {
+fn answering_to(requests: usize, lab: &Lab, from: u8, node: u8) -> BTreeSet<String> {
     let asking = on(&lab.network(from), move || {
-        let answers = (0..requests).map_while(|_| fetch(port(board), Duration::from_secs(2)).ok());
+        let answers = (0..requests).map_while(|_| fetch(port(node), Duration::from_secs(2)).ok());
         answers.filter_map(|text| text.lines().next().map(str::to_owned)).collect()
     });
     asking.join().expect("the request was sent")
 }
 
-fn answering(lab: &Lab, from: u8, board: u8) -> BTreeSet<String> {
-    answering_to(60, lab, from, board)
+fn answering(lab: &Lab, from: u8, node: u8) -> BTreeSet<String> {
+    answering_to(60, lab, from, node)
 }
 
 /// Runs a program in a container's network namespace on a node. Falls back to another node, because
 /// on a busy host the tasks of a restarting node may have been rescheduled.
-fn in_container(lab: &Lab, board: u8, arguments: &[&str]) -> String {
-    let boards = [board].into_iter().chain(1..=lab.boards);
-    let process = boards.flat_map(|board| lab.container_processes(board)).next();
+fn in_container(lab: &Lab, node: u8, arguments: &[&str]) -> String {
+    let nodes = [node].into_iter().chain(1..=lab.nodes);
+    let process = nodes.flat_map(|node| lab.container_processes(node)).next();
     let process = process.expect("there is a container").to_string();
     let mut command = Command::new("nsenter");
     command.args(["--target", &process, "--net"]).args(arguments).stdin(Stdio::null());
@@ -72,10 +72,10 @@ fn in_container(lab: &Lab, board: u8, arguments: &[&str]) -> String {
 #[test]
 fn a_published_port_on_every_node_balances_across_all_tasks() {
     let lab = with_web();
-    for board in 1..=lab.boards {
-        let from = board % 3 + 1;
+    for node in 1..=lab.nodes {
+        let from = node % 3 + 1;
         lab.wait("all five tasks respond round-robin", || {
-            (0..12).all(|_| answering_to(5, &lab, from, board).len() == 5)
+            (0..12).all(|_| answering_to(5, &lab, from, node).len() == 5)
         });
     }
     // A node without any of the tasks also responds.
@@ -98,7 +98,7 @@ fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
     let witness = leader % 3 + 1;
     let computer = Computer::beside(&lab);
     let load = Asker::fetching(&computer.network, PACE, port(witness));
-    let its = lab.running(witness, "web").iter().filter(|board| **board == leader).count();
+    let its = lab.running(witness, "web").iter().filter(|node| **node == leader).count();
     lab.cut(leader);
     let cut = Instant::now();
     sleep(Duration::from_secs(1));
@@ -120,12 +120,12 @@ fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
 fn the_floating_ip_fails_over_when_its_node_is_lost() {
     let lab = with_web();
     lab.bramble(&["cluster", "update", "--shared-address", "10.67.0.50"]);
-    let has_it = |board: &u8| {
-        both(&lab.on_board(*board, "ip").arg("address").output().expect("ip"))
+    let has_it = |node: &u8| {
+        both(&lab.on_node(*node, "ip").arg("address").output().expect("ip"))
             .contains("10.67.0.50/")
     };
     lab.wait("it responds", || answering(&lab, 1, 50).len() == 5);
-    let holder = (1..=lab.boards).find(has_it).expect("a node has it");
+    let holder = (1..=lab.nodes).find(has_it).expect("a node has it");
     let computer = Computer::beside(&lab);
     let load = Asker::fetching(&computer.network, PACE, port(50));
     sleep(Duration::from_millis(300));
@@ -152,8 +152,8 @@ fn a_connection_outlives_the_daemons_of_both_nodes_on_its_path() {
     });
     let (server, _) = listener.and_then(|it| it.accept()).expect("the client connects");
     let client = client.expect("it is connected");
-    for board in 1..=2 {
-        lab.crash(board);
+    for node in 1..=2 {
+        lab.crash(node);
         lab.wait_until_whole();
         for (mut from, mut to) in [(&client, &server), (&server, &client)] {
             to.set_read_timeout(Some(Duration::from_secs(30))).expect("a valid timeout");
@@ -182,14 +182,14 @@ fn containers_resolve_services_and_see_changes_immediately() {
     lab.wait("names resolve again", || ask("web").contains("Address: 10."));
     lab.docker(1, &["service", "rm", "web"]);
     lab.wait("no container is left", || {
-        (1..=lab.boards).all(|it| lab.container_processes(it).is_empty())
+        (1..=lab.nodes).all(|it| lab.container_processes(it).is_empty())
     });
 }
 
 #[test]
 fn a_removed_service_leaks_no_network_state_whenever_a_daemon_is_killed() {
     let lab = Lab::with_whoami(2);
-    let look = |board| {
+    let look = |node| {
         let mut all = String::new();
         for arguments in [
             &["ip", "-o", "link"][..],
@@ -197,20 +197,20 @@ fn a_removed_service_leaks_no_network_state_whenever_a_daemon_is_killed() {
             &["ip", "rule"],
             &["nft", "list", "ruleset"],
         ] {
-            let mut command = lab.on_board(board, arguments[0]);
+            let mut command = lab.on_node(node, arguments[0]);
             let output = command.args(&arguments[1..]).output().expect("it starts");
             all.push_str(&both(&output));
         }
-        let mounts = std::fs::read_to_string(format!("/proc/{}/mounts", lab.supervisor(board)));
+        let mounts = std::fs::read_to_string(format!("/proc/{}/mounts", lab.supervisor(node)));
         let mounts = mounts.expect("the node has power");
         all.extend(
             mounts.lines().filter(|line| line.starts_with("nsfs") && line.contains("links/")),
         );
         all
     };
-    lab.wait("the mesh is up", || (1..=2).all(|board| look(board).contains("chain members")));
+    lab.wait("the mesh is up", || (1..=2).all(|node| look(node).contains("chain members")));
     // Wait until both nodes know each other.
-    lab.wait("the mesh is complete", || (1..=2).all(|board| look(board).contains("fwmark")));
+    lab.wait("the mesh is complete", || (1..=2).all(|node| look(node).contains("fwmark")));
     sleep(Duration::from_secs(1));
     let before = [look(1), look(2)];
     let create = ["service", "create", "--detach", "--name", "web", "--replicas", "6"];
@@ -224,7 +224,7 @@ fn a_removed_service_leaks_no_network_state_whenever_a_daemon_is_killed() {
         lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
         lab.docker(1, &[&create[..], &rest].concat());
         crash();
-        lab.wait("all tasks respond", || (1..=2).all(|board| answering(&lab, 1, board).len() == 6));
+        lab.wait("all tasks respond", || (1..=2).all(|node| answering(&lab, 1, node).len() == 6));
         assert!([look(1), look(2)].concat().contains("nsfs"), "the search works");
         lab.docker(1, &["service", "rm", "web"]);
         crash();

@@ -5,8 +5,8 @@ use std::{fs, io::Write, os::unix::net::UnixStream, process::Output};
 use crate::lab::{Lab, both};
 
 /// Requests a node's dashboard from another node's network.
-fn ask(lab: &Lab, board: u8, path: &str, more: &[&str]) -> Output {
-    let mut curl = lab.on_board(2, "curl");
+fn ask(lab: &Lab, node: u8, path: &str, more: &[&str]) -> Output {
+    let mut curl = lab.on_node(2, "curl");
     curl.args([
         "--silent",
         "--insecure",
@@ -15,7 +15,7 @@ fn ask(lab: &Lab, board: u8, path: &str, more: &[&str]) -> Output {
         "--write-out",
         "%{stderr}%{http_code}",
     ]);
-    curl.args(more).arg(format!("https://10.67.0.{board}:7443{path}"));
+    curl.args(more).arg(format!("https://10.67.0.{node}:7443{path}"));
     curl.output().expect("curl is installed")
 }
 
@@ -44,9 +44,9 @@ fn the_dashboard_issues_client_credentials_for_the_admin_password() {
     let unpacked = std::process::Command::new("tar").args(["-xf", archive, "-C", directory]).status();
     assert!(unpacked.is_ok_and(|status| status.success()));
     lab.wait("every node has the credential", || {
-        (1..=3).all(|board| {
-            let mut docker = lab.on_board(2, "docker");
-            docker.env("DOCKER_HOST", format!("tcp://10.67.0.{board}:2376"));
+        (1..=3).all(|node| {
+            let mut docker = lab.on_node(2, "docker");
+            docker.env("DOCKER_HOST", format!("tcp://10.67.0.{node}:2376"));
             docker.env("DOCKER_TLS_VERIFY", "1").env("DOCKER_CERT_PATH", directory);
             docker.args(["node", "ls"]).output().is_ok_and(|output| output.status.success())
         })

@@ -6,7 +6,7 @@ use crate::lab::Lab;
 fn a_node_responds_to_ping_only_with_power_and_a_cable() {
     let lab = Lab::by_hand(2);
     let responds = || {
-        let output = lab.on_board(1, "ping").args(["-c1", "-W1", "10.67.0.2"]).output();
+        let output = lab.on_node(1, "ping").args(["-c1", "-W1", "10.67.0.2"]).output();
         output.expect("ping is installed").status.success()
     };
     assert!(responds());

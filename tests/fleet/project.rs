@@ -93,7 +93,7 @@ impl Project {
     /// Whether a node gets a page from an address in the lab.
     pub(crate) fn reaches(&self, node: u8, address: &str) -> bool {
         self.lab
-            .on_board(node, "curl")
+            .on_node(node, "curl")
             .args(["-sf", "-m", "2", "--noproxy", "*", address])
             .output()
             .unwrap()

@@ -32,13 +32,13 @@ impl Registry {
         fs::write(&users, USERS).expect("a file");
         let log_in = format!("auth:\n  htpasswd:\n    realm: lab\n    path: {}\n", users.display());
         let config = registry::configure(&directory, "127.0.0.1:5001", &log_in);
-        let serve = |board| {
-            let log = File::create(log(&directory, board)).expect("a log");
-            let mut server = lab.on_board(board, "docker-registry");
+        let serve = |node| {
+            let log = File::create(log(&directory, node)).expect("a log");
+            let mut server = lab.on_node(node, "docker-registry");
             server.arg("serve").arg(&config).stdout(log).stderr(Stdio::null());
             server.spawn().expect("docker-registry is installed (tests/run installs it)")
         };
-        let servers = (1..=lab.boards).map(serve).collect();
+        let servers = (1..=lab.nodes).map(serve).collect();
         Self { directory, servers }
     }
 
@@ -47,7 +47,7 @@ impl Registry {
         let archive = self.directory.join("whoami.tar");
         lab.bramble(&["image", "whoami", "--output", archive.to_str().expect("a path")]);
         lab.wait("the registry responds", || {
-            let mut copy: Command = lab.on_board(1, "skopeo");
+            let mut copy: Command = lab.on_node(1, "skopeo");
             copy.args(["--insecure-policy", "copy", "--dest-tls-verify=false"]);
             copy.args(["--dest-creds", "me:secret"]);
             copy.arg(format!("oci-archive:{}", archive.display())).arg(format!("docker://{name}"));
@@ -61,8 +61,8 @@ impl Registry {
 
     /// The blobs served, one entry per request.
     fn blobs_given(&self) -> Vec<String> {
-        let boards = 1..=u8::try_from(self.servers.len()).expect("a small number");
-        let logs = boards.map(|board| fs::read_to_string(log(&self.directory, board)));
+        let nodes = 1..=u8::try_from(self.servers.len()).expect("a small number");
+        let logs = nodes.map(|node| fs::read_to_string(log(&self.directory, node)));
         let logs: String = logs.map(|log| log.expect("a log")).collect();
         let asked = |line: &str| {
             let request = line.split('"').nth(1)?.strip_prefix("GET ")?.to_owned();
@@ -83,8 +83,8 @@ impl Drop for Registry {
     }
 }
 
-fn log(directory: &Path, board: u8) -> PathBuf {
-    directory.join(format!("{board}.log"))
+fn log(directory: &Path, node: u8) -> PathBuf {
+    directory.join(format!("{node}.log"))
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn an_image_is_pulled_and_a_service_distributes_it_to_all_nodes_with_one_downloa
     // The client stores the credentials and sends them with the service.
     let client = registry.directory.join("client");
     let known = ["--config", client.to_str().expect("a path")];
-    let as_me = |board, more: &[&str]| lab.try_docker(board, &[&known, more].concat());
+    let as_me = |node, more: &[&str]| lab.try_docker(node, &[&known, more].concat());
     let log_in = ["login", "--username", "me", "--password", "secret", "localhost:5001"];
     let logged_in = as_me(2, &log_in);
     assert!(logged_in.status.success(), "{}", both(&logged_in));
@@ -121,8 +121,8 @@ fn an_image_is_pulled_and_a_service_distributes_it_to_all_nodes_with_one_downloa
     assert!(!missing.status.success() && told.contains("manifest unknown"), "{told}");
 
     // Removal through any node applies to all.
-    let held = |board| {
-        let own = lab.get(board, &format!("/images/json?node=board{board}")).expect("its images");
+    let held = |node| {
+        let own = lab.get(node, &format!("/images/json?node=board{node}")).expect("its images");
         own.as_array().expect("a list").len()
     };
     assert_eq!([1, 2, 3].map(held), [1; 3]);

@@ -68,11 +68,11 @@ fn an_image_pushed_to_one_node_runs_on_all_and_can_be_pulled_from_each() {
     assert!(skopeo(&computer, "laptop", &["inspect", copy]).is_err());
 
     // The bearer token is the password. Anonymous access fails with and without TLS.
-    let status = |board: &str, more: &[&str]| {
+    let status = |node: &str, more: &[&str]| {
         let mut curl = computer.command("curl");
         curl.args(["--silent", "--insecure", "--max-time", "5", "--write-out", "%{http_code}"]);
         let output =
-            curl.args(more).arg(format!("{board}/v2/")).output().expect("curl is installed");
+            curl.args(more).arg(format!("{node}/v2/")).output().expect("curl is installed");
         String::from_utf8_lossy(&output.stdout).chars().rev().take(3).collect::<String>()
     };
     let token = fs::read_to_string(computer.bundle("guest").join("token")).expect("a token");

@@ -126,8 +126,8 @@ fn a_drained_node_becomes_empty_and_takes_tasks_again() {
     );
     lab.docker(2, &["node", "update", "--availability", "drain", "board3"]);
     lab.wait("node 3 is empty", || {
-        let boards = lab.running(1, "web");
-        boards.len() == 6 && !boards.contains(&3) && lab.container_processes(3).is_empty()
+        let nodes = lab.running(1, "web");
+        nodes.len() == 6 && !nodes.contains(&3) && lab.container_processes(3).is_empty()
     });
     lab.docker(2, &["node", "update", "--availability", "active", "board3"]);
     lab.wait("node 3 has tasks", || lab.running(1, "web").contains(&3));

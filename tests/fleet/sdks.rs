@@ -21,7 +21,7 @@ fn dockers_python_sdks_are_compatible() {
     fs::rename(directory.join("conftest.py"), directory.join("theirs.py")).expect("it exists");
     copy(concat!(env!("CARGO_MANIFEST_DIR"), "/sdks").into());
     // Use the node's network namespace, where the ports are published on 127.0.0.1.
-    let mut python = lab.on_board(1, "python3");
+    let mut python = lab.on_node(1, "python3");
     python.args(["-m", "pytest", "-q", "--tb=short", "--durations=5", "-p", "no:cacheprovider"]);
     python.args(["-o", "asyncio_mode=auto", "--rootdir", ".", "tests"]).current_dir(lab.directory());
     python.env("PYTHONPATH", &packages).env("MISSES", directory.join("misses.txt"));

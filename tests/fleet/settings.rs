@@ -4,7 +4,7 @@ use crate::{lab::both, project::Project, telemetry::Broker};
 
 /// The node states that a broker has retained.
 fn reports(project: &Project, arguments: &str) -> String {
-    let mut client = project.lab.on_board(1, "mosquitto_sub");
+    let mut client = project.lab.on_node(1, "mosquitto_sub");
     client.args(["-W", "1", "-t", "bramble/board/+/state"]).args(arguments.split(' '));
     both(&client.output().unwrap())
 }
@@ -89,7 +89,7 @@ mod extended {
         project.write("www/altered", &index.replace("9.1.0", "9.2.0"));
         project.write("www/large", &(index + &" ".repeat(Index::BYTES_MAX)));
         project.write("www/portal", "<html>Sign in");
-        let mut server = project.lab.on_board(1, "busybox");
+        let mut server = project.lab.on_node(1, "busybox");
         server
             .args(["httpd", "-f", "-p", "8000"])
             .current_dir(project.lab.directory().join("project/www"));

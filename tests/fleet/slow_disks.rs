@@ -15,10 +15,10 @@ use crate::{http::ask, lab::Lab};
 struct SlowLog(Child);
 
 impl SlowLog {
-    fn on(lab: &Lab, board: u8, delay: Duration) -> Self {
+    fn on(lab: &Lab, node: u8, delay: Duration) -> Self {
         let mut writer = None;
         lab.wait("the node has a Raft log", || {
-            writer = log_writer(lab, board);
+            writer = log_writer(lab, node);
             writer.is_some()
         });
         let writer = writer.expect("a thread");
@@ -42,8 +42,8 @@ impl Drop for SlowLog {
 }
 
 /// The ID of the thread that writes a node's Raft log.
-fn log_writer(lab: &Lab, board: u8) -> Option<String> {
-    let threads = fs::read_dir(format!("/proc/{}/task", lab.daemon(board)?)).ok()?;
+fn log_writer(lab: &Lab, node: u8) -> Option<String> {
+    let threads = fs::read_dir(format!("/proc/{}/task", lab.daemon(node)?)).ok()?;
     let writer = threads.flatten().find(|thread| {
         fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name == "raft-log\n")
     });
@@ -63,9 +63,9 @@ fn roles(lab: &Lab) -> (u8, [u8; 2]) {
 }
 
 /// Creates a config with a single request, which must succeed.
-fn write(lab: &Lab, board: u8, name: &str) {
+fn write(lab: &Lab, node: u8, name: &str) {
     let (config, timeout) = (json!({"Name": name, "Data": "eA=="}), Duration::from_secs(60));
-    let answer = ask(&lab.socket(board), "POST", "/configs/create", Some(&config), timeout);
+    let answer = ask(&lab.socket(node), "POST", "/configs/create", Some(&config), timeout);
     assert!(answer.as_ref().is_some_and(|it| it.status == 201), "{name}: {answer:?}");
 }
 
@@ -83,9 +83,9 @@ fn fail_over(lab: &Lab, leader: u8, follower: u8, name: &str) -> Duration {
     started.elapsed()
 }
 
-fn has_warning(lab: &Lab, board: u8) -> bool {
-    let board = lab.get(board, "/bramble/board").expect("the node responds");
-    board["problems"].to_string().contains("the data disk is slow")
+fn has_warning(lab: &Lab, node: u8) -> bool {
+    let node = lab.get(node, "/bramble/board").expect("the node responds");
+    node["problems"].to_string().contains("the data disk is slow")
 }
 
 #[test]
@@ -93,14 +93,14 @@ fn one_second_flushes_raise_a_warning_and_fail_no_write() {
     let lab = Lab::up(3);
     let (leader, followers) = roles(&lab);
     let delay = Duration::from_secs(1);
-    let slow_followers = followers.map(|board| SlowLog::on(&lab, board, delay));
-    for board in 1..=3 {
+    let slow_followers = followers.map(|node| SlowLog::on(&lab, node, delay));
+    for node in 1..=3 {
         let started = Instant::now();
-        write(&lab, board, &format!("slow-followers-{board}"));
+        write(&lab, node, &format!("slow-followers-{node}"));
         assert!(started.elapsed() >= delay, "the write was acknowledged before a quorum's flush");
     }
     assert_eq!(lab.leader(leader), Some(leader));
-    lab.wait("the followers warn", || followers.iter().all(|board| has_warning(&lab, *board)));
+    lab.wait("the followers warn", || followers.iter().all(|node| has_warning(&lab, *node)));
 
     let slow_leader = SlowLog::on(&lab, leader, delay);
     write(&lab, leader, "all-slow");
@@ -110,7 +110,7 @@ fn one_second_flushes_raise_a_warning_and_fail_no_write() {
 
     drop((slow_followers, slow_leader));
     write(&lab, leader, "fast");
-    lab.wait("the warnings clear", || (1..=3).all(|board| !has_warning(&lab, board)));
+    lab.wait("the warnings clear", || (1..=3).all(|node| !has_warning(&lab, node)));
     assert_eq!(lab.docker(leader, &["config", "ls", "--quiet"]).lines().count(), 6);
 }
 
@@ -118,7 +118,7 @@ fn one_second_flushes_raise_a_warning_and_fail_no_write() {
 fn the_first_write_after_losing_the_leader_succeeds_with_half_second_flushes() {
     let lab = Lab::up(3);
     roles(&lab);
-    let _slow = [1, 2, 3].map(|board| SlowLog::on(&lab, board, Duration::from_millis(500)));
+    let _slow = [1, 2, 3].map(|node| SlowLog::on(&lab, node, Duration::from_millis(500)));
     let mut worst = Duration::ZERO;
     for run in 0..figures::rounds(10) {
         let (leader, [follower, _]) = roles(&lab);

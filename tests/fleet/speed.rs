@@ -81,8 +81,8 @@ fn programs_run_in_half_of_the_time_that_dockerd_takes() {
 }
 
 /// Sends a request and returns the connection.
-fn ask(lab: &Lab, board: u8, path: &str) -> UnixStream {
-    let mut stream = UnixStream::connect(lab.socket(board)).expect("the node responds");
+fn ask(lab: &Lab, node: u8, path: &str) -> UnixStream {
+    let mut stream = UnixStream::connect(lab.socket(node)).expect("the node responds");
     let request = format!("GET {path} HTTP/1.1\r\nHost: board\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("the node listens");
     stream
@@ -106,13 +106,13 @@ fn two_hundred_services_are_listed_within_milliseconds() {
         lab.get(1, "/tasks").is_some_and(|tasks| tasks.as_array().map_or(0, Vec::len) == TASKS)
     });
     let leader = lab.leader(1).expect("a leader");
-    let other = (1..=lab.boards).find(|board| *board != leader).expect("another node");
-    for (what, board) in [("list-leader", leader), ("list-follower", other)] {
+    let other = (1..=lab.nodes).find(|node| *node != leader).expect("another node");
+    for (what, node) in [("list-leader", leader), ("list-follower", other)] {
         let mut answer = vec![0; ANSWER_BYTES];
         let mut times = Vec::new();
         for _ in 0..figures::rounds(50) {
             let began = Instant::now();
-            let mut stream = ask(&lab, board, "/v1.41/services?status=true");
+            let mut stream = ask(&lab, node, "/v1.41/services?status=true");
             let mut length = 0;
             while let Ok(more @ 1..) = stream.read(&mut answer[length..]) {
                 length += more;
@@ -180,7 +180,7 @@ fn twenty_open_dashboards_cost_a_node_little() {
     let alone = cost();
     let url = format!("https://10.67.0.{leader}:7443/api/bramble/live");
     let open = |number: u8| {
-        let mut curl = lab.on_board(number % 3 + 1, "curl");
+        let mut curl = lab.on_node(number % 3 + 1, "curl");
         curl.args([
             "--silent",
             "--insecure",

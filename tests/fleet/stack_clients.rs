@@ -279,7 +279,7 @@ mod extended {
         let operation = during_trial(&home, || {
             lab.cut(1);
             lab.crash(2);
-            assert!(lab.on_board(2, "nft").args(["flush", "ruleset"]).status().unwrap().success());
+            assert!(lab.on_node(2, "nft").args(["flush", "ruleset"]).status().unwrap().success());
             assert_ports_refuse(&home, 2);
             lab.kill(2);
             lab.start(2);

@@ -43,7 +43,7 @@ const SECOND: &str = "Tr0ub4dor&3 and his brother";
 
 /// The root directories of the nodes' containers.
 fn roots(lab: &Lab) -> Vec<PathBuf> {
-    let processes = (1..=lab.boards).flat_map(|board| lab.container_processes(board));
+    let processes = (1..=lab.nodes).flat_map(|node| lab.container_processes(node));
     processes.map(|process| PathBuf::from(format!("/proc/{process}/root"))).collect()
 }
 
@@ -144,11 +144,11 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
         !is_told_a_process(FIRST) && !is_told_a_process(SECOND),
         "a secret is in argv or environ"
     );
-    for board in 1..=2 {
-        let directory = lab.directory().join(board.to_string());
+    for node in 1..=2 {
+        let directory = lab.directory().join(node.to_string());
         assert_ne!(with_text(&directory, "hostname = "), "", "the search works");
         for secret in [FIRST, SECOND] {
-            assert_eq!(with_text(&directory, secret), "", "node {board} stored a plain secret");
+            assert_eq!(with_text(&directory, secret), "", "node {node} stored a plain secret");
         }
     }
 

@@ -31,7 +31,7 @@ fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
     project.await_output("docker service ls", "3/3");
     assert_eq!(lab.leader(1), Some(leader));
     let route = ["route", "add", "10.228.200.0/24", "via", "10.67.0.200"];
-    assert!(lab.on_board(2, "ip").args(route).status().unwrap().success());
+    assert!(lab.on_node(2, "ip").args(route).status().unwrap().success());
     for service in [
         "loop --restart-delay 100ms busybox sh -c 'sleep 1; exit 3'",
         "spent --restart-delay 100ms --restart-max-attempts 1 busybox sh -c 'exit 7'",
@@ -43,7 +43,7 @@ fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
     project.refused("bramble volume backup data --now", "absent");
     let mqtt = || {
         let arguments = ["-h", "10.67.0.3", "-C", "1", "-W", "2", "-t", "bramble/cluster/+/state"];
-        both(&lab.on_board(3, "mosquitto_sub").args(arguments).output().unwrap())
+        both(&lab.on_node(3, "mosquitto_sub").args(arguments).output().unwrap())
     };
     let live = || {
         let line = first_line(&lab.socket(2), "/bramble/live", Duration::from_secs(5));
@@ -99,7 +99,7 @@ fn metrics_credentials_read_nothing_else() {
     let status = |credentials: &str, target: &str| {
         let curl = "curl -sk -m 10 --noproxy '*' -o /dev/null -w '%{http_code}'";
         let line = format!("{curl} {credentials} https://10.67.0.1:{target}");
-        let output = lab.on_board(1, "sh").args(["-c", &line]).current_dir(&directory).output();
+        let output = lab.on_node(1, "sh").args(["-c", &line]).current_dir(&directory).output();
         both(&output.unwrap()).trim().to_owned()
     };
     let ways = [("--cert cert.pem --key key.pem", "2376"), ("-u any:$(cat token)", "7443/api")];

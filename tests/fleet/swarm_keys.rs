@@ -8,9 +8,9 @@ use std::{
 use crate::lab::{Lab, both};
 
 /// Runs `docker swarm unlock` with a key on standard input.
-pub(crate) fn unlock(lab: &Lab, board: u8, key: &str) -> Output {
+pub(crate) fn unlock(lab: &Lab, node: u8, key: &str) -> Output {
     let mut docker = Command::new("docker")
-        .env("DOCKER_HOST", lab.docker_host(board))
+        .env("DOCKER_HOST", lab.docker_host(node))
         .args(["swarm", "unlock"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -24,8 +24,8 @@ pub(crate) fn unlock(lab: &Lab, board: u8, key: &str) -> Output {
 }
 
 /// A node's swarm state from `docker info`.
-fn state(lab: &Lab, board: u8) -> String {
-    lab.docker(board, &["info", "--format", "{{.Swarm.LocalNodeState}}"]).trim().to_owned()
+fn state(lab: &Lab, node: u8) -> String {
+    lab.docker(node, &["info", "--format", "{{.Swarm.LocalNodeState}}"]).trim().to_owned()
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn the_certificate_authority_is_replaced_while_everything_runs() {
     let before = lab.docker(2, &["swarm", "ca"]);
     assert!(before.starts_with("-----BEGIN CERTIFICATE-----"), "{before}");
     // One node is offline when the rotation starts.
-    let away = (1..=3).find(|board| lab.leader(1) != Some(*board)).expect("a follower");
+    let away = (1..=3).find(|node| lab.leader(1) != Some(*node)).expect("a follower");
     lab.kill(away);
     let asked = away % 3 + 1;
     lab.wait("the others continue", || lab.leader(asked).is_some());
@@ -122,9 +122,9 @@ fn a_removed_node_cannot_change_the_cluster_and_the_keys_it_held_are_rotated() {
         nodes.lines().any(|line| line == format!("{name} "))
     });
     lab.docker(1, &["node", "rm", "--force", &name]);
-    let create = |board: u8, name: &str| {
+    let create = |node: u8, name: &str| {
         let create = ["service", "create", "--quiet", "--detach", "--name", name, "whoami"];
-        lab.try_docker(board, &create)
+        lab.try_docker(node, &create)
     };
     for attempt in 0..3 {
         let refused = create(removed, &format!("stolen-{attempt}"));
@@ -135,8 +135,8 @@ fn a_removed_node_cannot_change_the_cluster_and_the_keys_it_held_are_rotated() {
     assert_eq!(key.trim().len(), 64, "{key}");
     let is_over = || lab.get(1, "/swarm").is_some_and(|it| it["RootRotationInProgress"] == false);
     lab.wait("every node has a certificate from the new CA", is_over);
-    for board in (1..=4).filter(|board| *board != removed) {
-        let created = create(board, &format!("own-{board}"));
+    for node in (1..=4).filter(|node| *node != removed) {
+        let created = create(node, &format!("own-{node}"));
         assert!(created.status.success(), "{}", both(&created));
     }
     let services = lab.docker(worker, &["service", "ls", "--format", "{{.Name}}"]);

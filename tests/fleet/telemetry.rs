@@ -27,7 +27,7 @@ impl Broker {
         let config = lab.directory().join("mosquitto.conf");
         let text = "listener 1883 0.0.0.0\nallow_anonymous true\npersistence false\nuser root\n";
         fs::write(&config, [text, settings].concat()).expect("the configuration is written");
-        let process = lab.on_board(3, "mosquitto").arg("-c").arg(&config).spawn();
+        let process = lab.on_node(3, "mosquitto").arg("-c").arg(&config).spawn();
         Self { process: process.expect("mosquitto is installed (tests/run installs it)") }
     }
 }
@@ -48,7 +48,7 @@ struct Listener {
 impl Listener {
     fn start(lab: &Lab) -> Self {
         let mut process = lab
-            .on_board(3, "mosquitto_sub")
+            .on_node(3, "mosquitto_sub")
             .args(["-h", "10.67.0.3", "-v", "-t", "bramble/#"])
             .stdout(Stdio::piped())
             .spawn()
@@ -84,8 +84,8 @@ impl Drop for Listener {
 /// Three nodes that report to [`Broker`] and accept commands from it.
 pub fn reporting() -> Lab {
     let lab = Lab::with_whoami(3);
-    for board in 1..=3_u8 {
-        lab.configure(board, |text| {
+    for node in 1..=3_u8 {
+        lab.configure(node, |text| {
             text + "\n[mqtt]\nurl = \"mqtt://10.67.0.3\"\ncommands = true\n"
         });
     }
@@ -99,8 +99,8 @@ fn nodes_report_to_a_broker_across_its_restarts() {
     let broker = Broker::start(&lab);
     std::thread::sleep(std::time::Duration::from_millis(500));
     let listener = Listener::start(&lab);
-    for board in 1..=3 {
-        let name = format!("\"hostname\":\"board{board}\"");
+    for node in 1..=3 {
+        let name = format!("\"hostname\":\"board{node}\"");
         lab.wait("each node reports its state", || {
             listener.has(|line| line.contains("/state") && line.contains(&name))
         });
@@ -118,7 +118,7 @@ fn nodes_report_to_a_broker_across_its_restarts() {
         listener.has(|line| line.contains("\"name\":\"told\"") && line.contains("\"running\":1"))
     });
     let said = |lab: &Lab, topic: &str, payload: &str, more: &[&str]| {
-        let mut said = lab.on_board(3, "mosquitto_pub");
+        let mut said = lab.on_node(3, "mosquitto_pub");
         said.args(["-h", "10.67.0.3", "-t", topic, "-m", payload]).args(more);
         assert!(said.status().expect("it is installed").success());
     };
@@ -155,8 +155,8 @@ fn nodes_report_to_a_broker_across_its_restarts() {
     let listener = Listener::start(&lab);
     lab.wait("everything is republished", || {
         listener.has(|line| line.contains("\"name\":\"told\""))
-            && (1..=3).all(|board| {
-                listener.has(|line| line.contains(&format!("\"hostname\":\"board{board}\"")))
+            && (1..=3).all(|node| {
+                listener.has(|line| line.contains(&format!("\"hostname\":\"board{node}\"")))
             })
     });
     drop(listener);
@@ -171,17 +171,17 @@ pub(crate) const MOSQUITTO: &str = r"mkdir -p -m 1777 root/bin root/tmp && cp /b
 #[test]
 fn the_cluster_runs_a_builtin_broker_and_installs_a_newer_image_through_it() {
     let lab = Lab::up(2);
-    let mut shell = lab.on_board(1, "sh");
+    let mut shell = lab.on_node(1, "sh");
     shell.args(["-c", MOSQUITTO]).current_dir(lab.directory()).env("DOCKER_HOST", lab.docker_host(1));
     assert!(shell.status().is_ok_and(|status| status.success()));
     lab.docker(1, &["tag", "eclipse-mosquitto:2", "web"]);
     let id = lab
         .docker(1, &["service", "create", "--detach", "--name", "web", "--replicas", "0", "web"]);
     let mqtt = "\n[mqtt]\nbroker = 'builtin'\nusername = 'home'\npassword = 'open $esame'\ncommands = true\n";
-    (1..=2).for_each(|board| lab.configure(board, |text| text + mqtt));
+    (1..=2).for_each(|node| lab.configure(node, |text| text + mqtt));
     let client = |program, more: &[&str]| {
         both(
-            &lab.on_board(1, program).args(["-h", "10.67.0.2"]).args(more).output().expect(program),
+            &lab.on_node(1, program).args(["-h", "10.67.0.2"]).args(more).output().expect(program),
         )
     };
     let login = ["-u", "home", "-P", "open $esame"];
@@ -235,6 +235,6 @@ fn an_election_leaves_the_builtin_broker_and_a_users_stack_as_they_are() {
     project.run("bramble stack start mqtt");
     lab.wait("the broker accepts the new login", || {
         let message = ["-h", "10.67.0.1", "-u", "home", "-P", "second", "-t", "test", "-n"];
-        lab.on_board(1, "mosquitto_pub").args(message).output().unwrap().status.success()
+        lab.on_node(1, "mosquitto_pub").args(message).output().unwrap().status.success()
     });
 }

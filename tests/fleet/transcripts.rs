@@ -33,7 +33,7 @@ const LOOKS: [&str; 9] =
 /// A command and its expected output.
 struct Step {
     line: usize,
-    board: u8,
+    node: u8,
     command: String,
     output: Vec<String>,
 }
@@ -106,9 +106,9 @@ fn steps(text: &str) -> Vec<Step> {
         });
         match (prompt, steps.last_mut()) {
             (Some((prompt, command)), _) => {
-                let board = prompt.trim_start_matches("pi").parse().unwrap_or(1);
+                let node = prompt.trim_start_matches("pi").parse().unwrap_or(1);
                 let command = command.to_owned();
-                steps.push(Step { line: index + 1, board, command, output: Vec::new() });
+                steps.push(Step { line: index + 1, node, command, output: Vec::new() });
             }
             (None, Some(step)) if !line.trim().is_empty() => step.output.push(line.to_owned()),
             _ => {}
@@ -131,8 +131,8 @@ fn play(
     let only_looks = LOOKS.iter().any(|word| command.contains(word));
     let started = Instant::now();
     loop {
-        let mut shell = lab.on_board(step.board, "bash");
-        shell.env("DOCKER_HOST", lab.docker_host(step.board)).env("CURL_HOME", lab.directory());
+        let mut shell = lab.on_node(step.node, "bash");
+        shell.env("DOCKER_HOST", lab.docker_host(step.node)).env("CURL_HOME", lab.directory());
         shell.env("DOCKER_BUILDKIT", "0").current_dir(directory).args(["-c", &command]);
         let output = shell.output().expect("a shell");
         let printed = both(&output);

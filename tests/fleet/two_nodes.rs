@@ -195,7 +195,7 @@ fn a_witness_lets_either_node_take_over() {
 
     // The leader's packets still leave, but none reach it.
     let deaf = leader(&project.lab, 1);
-    for mut ip in [witness.computer.command("ip"), project.lab.on_board(3 - deaf, "ip")] {
+    for mut ip in [witness.computer.command("ip"), project.lab.on_node(3 - deaf, "ip")] {
         let line = format!("neighbour replace 10.67.0.{deaf} lladdr 02:00:00:00:99:99 dev eth0");
         assert!(ip.args(line.split(' ')).status().unwrap().success());
     }
@@ -215,7 +215,7 @@ fn a_witness_only_votes_and_can_be_wiped_and_removed() {
     witness.refused(outside(), &["--token", "x"], "invalid join token");
     witness.refused(outside(), &["--advertise", "10.67.0.2:7999"], "belongs to node board2");
     for node in 1..=2 {
-        witness.refused(lab.on_board(node, "timeout"), &[], "must run outside the cluster");
+        witness.refused(lab.on_node(node, "timeout"), &[], "must run outside the cluster");
     }
     witness.start();
     await_three_voters(lab);

@@ -11,7 +11,7 @@ use std::{
 
 use bramble_cluster::{Command, Entry, NodeId, TaskId, TaskState, Timestamp, Version};
 
-use super::board::Place;
+use super::node::Place;
 
 /// The log and the leadership state.
 #[derive(Debug, Default)]

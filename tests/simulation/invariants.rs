@@ -36,7 +36,7 @@ use self::{
     task_starts_once::Starts,
     volume_is_not_left::Volumes,
 };
-use super::board::{Board, Place};
+use super::node::{SimulatedNode, Place};
 
 /// The state of the invariant checkers.
 #[derive(Debug, Default)]
@@ -99,19 +99,19 @@ impl Judges {
     }
 
     /// Checks a container start.
-    pub(super) fn started(&mut self, boards: &[Board], place: Place, task: TaskId) -> Verdict {
+    pub(super) fn started(&mut self, nodes: &[SimulatedNode], place: Place, task: TaskId) -> Verdict {
         self.checks += 1;
-        let container = &boards[place].containers[&task];
+        let container = &nodes[place].containers[&task];
         if container.is_cold {
             // It may restart in place, because nothing about it is reported.
             self.cold_starts += 1;
             cold_start_is_pinned::check(container, task)?;
         } else {
-            self.starts.check(boards, place, task)?;
+            self.starts.check(nodes, place, task)?;
         }
-        self.exclusive.check(boards, place, task)?;
-        data_is_handed_over::check(&boards[place], task)?;
-        volume_has_one_user::check(&boards[place], task)
+        self.exclusive.check(nodes, place, task)?;
+        data_is_handed_over::check(&nodes[place], task)?;
+        volume_has_one_user::check(&nodes[place], task)
     }
 
     /// Checks that a node may accept an assignment.

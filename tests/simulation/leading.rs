@@ -9,7 +9,7 @@ use bramble_cluster::{ClusterState, Command, Entry, NodeId, Timestamp, snapshot}
 use bramble_planner::{self as planner, Heard, Planner};
 
 use super::{
-    board::{Place, Replica},
+    node::{Place, Replica},
     consensus::{Leadership, Origin, Proposal},
     invariants::{Committed, Verdict, converged_plan_is_empty, kept_planner_is_exact},
     world::{Event, World},
@@ -25,7 +25,7 @@ impl World {
         if self.leader().is_some() {
             return Ok(());
         }
-        let able: Vec<Place> = (0..self.boards.len()).filter(|it| self.has_quorum(*it)).collect();
+        let able: Vec<Place> = (0..self.nodes.len()).filter(|it| self.has_quorum(*it)).collect();
         if able.is_empty() {
             return Ok(());
         }
@@ -36,7 +36,7 @@ impl World {
     /// Schedules an election if one is needed and possible.
     pub(super) fn call_election(&mut self) {
         let is_needed = self.leader().is_none() && !self.consensus.is_electing;
-        if is_needed && (0..self.boards.len()).any(|place| self.has_quorum(place)) {
+        if is_needed && (0..self.nodes.len()).any(|place| self.has_quorum(place)) {
             self.consensus.is_electing = true;
             let delay = self.random.between(300, 1_200);
             self.schedule_in(delay, Event::Elect);
@@ -47,19 +47,19 @@ impl World {
     pub(super) fn take_over(&mut self, place: Place) -> Verdict {
         self.freeze();
         self.catch_up(place)?;
-        let before = self.consensus.former.replace(self.boards[place].id);
+        let before = self.consensus.former.replace(self.nodes[place].id);
         self.consensus.term += 1;
         let (now, term) = (self.now, self.consensus.term);
         self.trace(|| format!("board {place} leads in term {term}"));
         let behind = self.consensus.last_at.as_millis().saturating_sub(now);
-        let ahead = self.boards[place].skew.max(behind);
+        let ahead = self.nodes[place].skew.max(behind);
         // An earlier leadership on this node ends immediately.
         self.consensus.leaderships.retain(|_, it| it.place != place);
         let leadership = Leadership {
             place,
             since: Timestamp::from_millis(now + ahead),
             ahead,
-            former: before.filter(|before| *before != self.boards[place].id),
+            former: before.filter(|before| *before != self.nodes[place].id),
             contacts: BTreeMap::new(),
             waits_for: None,
             wake_at: None,
@@ -69,7 +69,7 @@ impl World {
         self.inherit(term, term - 1)?;
         self.wake_leader(term, 1);
         self.spread_the_word();
-        for place in 0..self.boards.len() {
+        for place in 0..self.nodes.len() {
             let delay = self.random.between(5, 600);
             self.schedule_in(delay, Event::Connect(place));
         }
@@ -82,7 +82,7 @@ impl World {
         let old: Vec<u64> = self.consensus.leaderships.range(..latest).map(|(it, _)| *it).collect();
         for term in old {
             let place = self.consensus.leaderships[&term].place;
-            if self.boards[place].hears(&self.boards[leader]) {
+            if self.nodes[place].hears(&self.nodes[leader]) {
                 let delay = self.random.between(5, 500);
                 self.schedule_in(delay, Event::Resign(term));
             }
@@ -130,7 +130,7 @@ impl World {
         let Some(leadership) = self.consensus.leaderships.get_mut(&term) else { return Ok(()) };
         let clock = Timestamp::from_millis(now + leadership.ahead);
         let ahead = leadership.ahead;
-        let Some(replica) = &self.boards[leadership.place].replica else { return Ok(()) };
+        let Some(replica) = &self.nodes[leadership.place].replica else { return Ok(()) };
         let plan =
             kept_planner_is_exact::plan(&mut leadership.planner, &replica.state, &heard, clock)?;
         if self.random.percent(1) {
@@ -171,7 +171,7 @@ impl World {
             (contact.node, contact_heard)
         });
         Heard {
-            leader: self.boards[leadership.place].id,
+            leader: self.nodes[leadership.place].id,
             leading_since: leadership.since,
             former_leader: leadership.former,
             voters: self.consensus.voters.clone(),
@@ -255,7 +255,7 @@ impl World {
         let entry = Arc::new(Entry { at, commands: proposal.commands.clone() });
         self.consensus.last_at = at;
         self.consensus.log.push(Arc::clone(&entry));
-        let replica = self.boards[leader].replica.as_mut().expect("a leader has a replica");
+        let replica = self.nodes[leader].replica.as_mut().expect("a leader has a replica");
         let before = replica.state.volumes().clone();
         let outcomes = replica.state.apply(&entry);
         let after = replica.state.volumes().clone();
@@ -271,7 +271,7 @@ impl World {
         };
         let is_whole = outcomes.iter().all(Result::is_ok);
         let known = Committed { leaving, planned_at, is_whole };
-        let state = &self.boards[leader].replica.as_ref().expect("it exists").state;
+        let state = &self.nodes[leader].replica.as_ref().expect("it exists").state;
         self.judges.committed(state, &known)?;
         self.after_volume_commit(ticket, [&before, &after]);
         self.after_commit(term, ticket, proposal);
@@ -295,9 +295,9 @@ impl World {
         }
         self.dispatch_all(term);
         self.wake_leader(term, 3);
-        for place in 0..self.boards.len() {
+        for place in 0..self.nodes.len() {
             let delay = self.random.wait(100);
-            if let Some(replica) = &mut self.boards[place].replica
+            if let Some(replica) = &mut self.nodes[place].replica
                 && !replica.is_applying
             {
                 replica.is_applying = true;
@@ -310,23 +310,23 @@ impl World {
         let Some((term, leader, _)) = self.leader() else { return };
         let heard = |node: &&NodeId| {
             let place = self.place_of(**node);
-            place.is_some_and(|place| self.boards[place].hears(&self.boards[leader]))
+            place.is_some_and(|place| self.nodes[place].hears(&self.nodes[leader]))
         };
         if voters.iter().filter(heard).count() * 2 <= voters.len() {
             return;
         }
         self.trace(|| format!("voters are {voters:?}"));
         self.consensus.voters.clone_from(voters);
-        let state = self.boards[leader].replica.as_ref().map(|replica| copied(&replica.state));
-        for board in &mut self.boards {
-            if !voters.contains(&board.id) {
-                board.replica = None;
-            } else if board.replica.is_none() {
+        let state = self.nodes[leader].replica.as_ref().map(|replica| copied(&replica.state));
+        for node in &mut self.nodes {
+            if !voters.contains(&node.id) {
+                node.replica = None;
+            } else if node.replica.is_none() {
                 let state = state.clone().expect("a leader has a replica");
-                board.replica = Some(Replica { state, is_applying: false });
+                node.replica = Some(Replica { state, is_applying: false });
             }
         }
-        if self.boards[leader].replica.is_none() {
+        if self.nodes[leader].replica.is_none() {
             self.consensus.leaderships.remove(&term);
             self.call_election();
         }
@@ -334,22 +334,22 @@ impl World {
 
     /// Applies new entries on a voter that can reach the leader.
     pub(super) fn follow(&mut self, place: Place) -> Verdict {
-        let Some(replica) = &mut self.boards[place].replica else { return Ok(()) };
+        let Some(replica) = &mut self.nodes[place].replica else { return Ok(()) };
         replica.is_applying = false;
         let Some((_, leader, _)) = self.leader() else { return Ok(()) };
-        if place == leader || !self.boards[place].hears(&self.boards[leader]) {
+        if place == leader || !self.nodes[place].hears(&self.nodes[leader]) {
             return Ok(());
         }
         self.catch_up(place)?;
         if self.is_healing || self.random.percent(10) {
-            let replica = |place: Place| self.boards[place].replica.as_ref().expect("it votes");
+            let replica = |place: Place| self.nodes[place].replica.as_ref().expect("it votes");
             self.judges.followed(&replica(place).state, &replica(leader).state)?;
         }
         Ok(())
     }
 
     fn catch_up(&mut self, place: Place) -> Verdict {
-        let replica = self.boards[place].replica.as_mut().expect("a voter has a replica");
+        let replica = self.nodes[place].replica.as_mut().expect("a voter has a replica");
         for entry in self.consensus.after(replica.state.version().0) {
             replica.state.apply(entry);
         }

@@ -18,7 +18,7 @@
 pub mod replication;
 
 mod behaviour;
-mod board;
+mod node;
 mod chaos;
 mod consensus;
 mod disk;
@@ -35,7 +35,7 @@ use std::{collections::BTreeSet, fmt, sync::Arc};
 use bramble_cluster::{ClusterState, Entry, Timestamp};
 
 use self::{
-    board::Replica,
+    node::Replica,
     invariants::{
         Verdict, converged_plan_is_empty, drained_node_becomes_empty, healed_cluster_converges,
         replicas_agree,
@@ -187,17 +187,17 @@ fn bootstrap(world: &mut World) -> Verdict {
     let outcomes = state.apply(&entry);
     assert!(outcomes.iter().all(Result::is_ok), "bootstrapping a cluster: {outcomes:?}");
     world.consensus.log.push(entry);
-    world.consensus.voters = BTreeSet::from([world.boards[0].id]);
-    world.boards[0].replica = Some(Replica { state, is_applying: false });
-    world.boards[0].is_powered = true;
-    let daemon_life = world.boards[0].daemon_life;
+    world.consensus.voters = BTreeSet::from([world.nodes[0].id]);
+    world.nodes[0].replica = Some(Replica { state, is_applying: false });
+    world.nodes[0].is_powered = true;
+    let daemon_life = world.nodes[0].daemon_life;
     world.daemon_up(0, daemon_life);
-    for place in 1..world.boards.len() {
+    for place in 1..world.nodes.len() {
         let delay = world.random.between(0, 10_000);
         world.schedule_in(delay, Event::PowerOn(place));
     }
     if world.options.tracks_volumes {
-        (0..world.boards.len()).for_each(|place| world.schedule_in(1, Event::TendDisk(place)));
+        (0..world.nodes.len()).for_each(|place| world.schedule_in(1, Event::TendDisk(place)));
     }
     world.run_until(world.now + 5_000)
 }
@@ -239,7 +239,7 @@ fn come_to_rest(world: &mut World) -> Verdict {
     drained_node_becomes_empty::check(world)?;
     converged_plan_is_empty::check(world)?;
     let (_, _, state) = world.leader().expect("it converged");
-    for replica in world.boards.iter().filter_map(|board| board.replica.as_ref()) {
+    for replica in world.nodes.iter().filter_map(|node| node.replica.as_ref()) {
         if replica.state.version() != state.version() {
             let text =
                 format!("a voter is at version {} after convergence", replica.state.version());

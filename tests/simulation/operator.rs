@@ -95,7 +95,7 @@ impl World {
     pub(super) fn bootstrap_command(&mut self) -> Command {
         let cluster = Cluster {
             id: ClusterId::from_random(self.random.id()),
-            bootstrap_node: self.boards[0].id,
+            bootstrap_node: self.nodes[0].id,
             version: Version(0),
             created_at: Timestamp::default(),
             updated_at: Timestamp::default(),
@@ -108,14 +108,14 @@ impl World {
             former_authorities: Vec::new(),
             unlock_key: None,
         };
-        let node = super::sessions::admission(&self.boards[0], 0, self.options.tracks_volumes);
+        let node = super::sessions::admission(&self.nodes[0], 0, self.options.tracks_volumes);
         Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(node) }
     }
 
     /// Removes the members that no longer exist, as an operator would.
     pub(super) fn tidy_up(&mut self) {
         let Some((term, _, state)) = self.leader() else { return };
-        let is_gone = |id| self.boards.iter().all(|board| board.id != id);
+        let is_gone = |id| self.nodes.iter().all(|node| node.id != id);
         let gone: Vec<Command> = state
             .nodes()
             .keys()

@@ -9,7 +9,7 @@ use bramble_cluster::{
 use bramble_planner::assignment;
 
 use super::{
-    board::{Board, Place, Session},
+    node::{SimulatedNode, Place, Session},
     consensus::{Contact, Fingerprint, Origin},
     invariants::Verdict,
     world::{Event, World},
@@ -26,9 +26,9 @@ impl World {
     /// The node's last quorum confirmation. It is computed, because heartbeats are not events. The
     /// leader sends a changed assignment before its heartbeat response.
     pub(super) fn confirmed_at(&self, place: Place) -> Option<u64> {
-        let board = &self.boards[place];
-        let known = board.agent.confirmed_at;
-        let Some(session) = board.agent.session.filter(|_| self.is_through(place)) else {
+        let node = &self.nodes[place];
+        let known = node.agent.confirmed_at;
+        let Some(session) = node.agent.session.filter(|_| self.is_through(place)) else {
             return known;
         };
         if self.leader().is_none_or(|(term, ..)| term != session.term) {
@@ -46,17 +46,17 @@ impl World {
 
     /// Whether the node's session is open at both ends and the link is up.
     pub(super) fn is_through(&self, place: Place) -> bool {
-        let Some(session) = self.boards[place].agent.session else { return false };
+        let Some(session) = self.nodes[place].agent.session else { return false };
         let Some(leadership) = self.consensus.leaderships.get(&session.term) else { return false };
         let contact = leadership.contacts.get(&place);
-        self.boards[place].hears(&self.boards[leadership.place])
+        self.nodes[place].hears(&self.nodes[leadership.place])
             && contact.is_some_and(|contact| contact.number == session.number)
     }
 
     /// Records the heartbeat confirmations so far. Call it before changing their inputs.
     pub(super) fn freeze(&mut self) {
-        for place in 0..self.boards.len() {
-            self.boards[place].agent.confirmed_at = self.confirmed_at(place);
+        for place in 0..self.nodes.len() {
+            self.nodes[place].agent.confirmed_at = self.confirmed_at(place);
         }
     }
 
@@ -64,32 +64,32 @@ impl World {
     pub(super) fn change_links(&mut self, change: impl FnOnce(&mut Self)) {
         self.freeze();
         change(self);
-        let (now, boards) = (self.now, &self.boards);
+        let (now, nodes) = (self.now, &self.nodes);
         for leadership in self.consensus.leaderships.values_mut() {
             for (place, contact) in &mut leadership.contacts {
-                let session = boards[*place].agent.session;
+                let session = nodes[*place].agent.session;
                 let is_theirs = session.is_some_and(|session| session.number == contact.number);
-                if is_theirs && boards[*place].hears(&boards[leadership.place]) {
+                if is_theirs && nodes[*place].hears(&nodes[leadership.place]) {
                     contact.silent_since = None;
                 } else {
                     contact.silent_since.get_or_insert(now);
                 }
             }
         }
-        for place in 0..self.boards.len() {
+        for place in 0..self.nodes.len() {
             let delay = self.random.between(300, 1_000);
             self.schedule_in(delay, Event::Connect(place));
         }
         for term in self.consensus.leaderships.keys().copied().collect::<Vec<_>>() {
             self.wake_leader(term, 10);
         }
-        for place in 0..self.boards.len() {
+        for place in 0..self.nodes.len() {
             self.look(place, 10);
         }
         self.call_election();
         self.spread_the_word();
         if let Some((_, leader, _)) = self.leader() {
-            for place in (0..self.boards.len()).filter(|place| *place != leader) {
+            for place in (0..self.nodes.len()).filter(|place| *place != leader) {
                 let delay = self.random.wait(100);
                 self.schedule_in(delay, Event::Apply(place));
             }
@@ -98,15 +98,15 @@ impl World {
 
     /// Connects a node without a session to a leader, if it can reach one.
     pub(super) fn connect(&mut self, place: Place) {
-        if !self.boards[place].is_up || self.is_through(place) {
+        if !self.nodes[place].is_up || self.is_through(place) {
             return;
         }
-        let boards = &self.boards;
+        let nodes = &self.nodes;
         let mut choices: Vec<u64> = self
             .consensus
             .leaderships
             .iter()
-            .filter(|(_, it)| boards[place].hears(&boards[it.place]))
+            .filter(|(_, it)| nodes[place].hears(&nodes[it.place]))
             .map(|(term, _)| *term)
             .collect();
         if choices.len() > 1 && !self.random.percent(10) {
@@ -118,12 +118,12 @@ impl World {
             return;
         };
         let leader = self.consensus.leaderships[&term].place;
-        let id = self.boards[place].id;
-        let Some(replica) = &self.boards[leader].replica else { return };
+        let id = self.nodes[place].id;
+        let Some(replica) = &self.nodes[leader].replica else { return };
         if replica.state.removed_nodes().contains_key(&id) {
             self.refuse(place);
         } else if replica.state.node(id).is_none() {
-            let admission = admission(&self.boards[place], place, self.options.tracks_volumes);
+            let admission = admission(&self.nodes[place], place, self.options.tracks_volumes);
             let command = Command::AdmitNode(Box::new(admission));
             self.propose(term, vec![command], Origin::Operator);
             let delay = self.random.between(100, 500);
@@ -136,7 +136,7 @@ impl World {
     /// Rejects a removed node, which restarts with a blank SD card.
     fn refuse(&mut self, place: Place) {
         let delay = self.random.between(500, 3_000);
-        if self.consensus.voters.contains(&self.boards[place].id) {
+        if self.consensus.voters.contains(&self.nodes[place].id) {
             self.schedule_in(delay, Event::Connect(place));
         } else {
             self.replace_card(place);
@@ -166,7 +166,7 @@ impl World {
                 contact.silent_since.get_or_insert(now);
             }
         }
-        let agent = &mut self.boards[place].agent;
+        let agent = &mut self.nodes[place].agent;
         agent.session = Some(Session { term, number, opened_at: now });
         for task in agent.observed.tasks.values_mut() {
             task.reported = None;
@@ -180,7 +180,7 @@ impl World {
     pub(super) fn dispatch_all(&mut self, term: u64) {
         self.close_removed(term);
         let Some(leadership) = self.consensus.leaderships.get(&term) else { return };
-        let Some(replica) = &self.boards[leadership.place].replica else { return };
+        let Some(replica) = &self.nodes[leadership.place].replica else { return };
         let stale: Vec<Place> = leadership
             .contacts
             .iter()
@@ -189,7 +189,7 @@ impl World {
             .map(|(place, _)| *place)
             .collect();
         for place in stale {
-            self.boards[place].agent.confirmed_at = self.confirmed_at(place);
+            self.nodes[place].agent.confirmed_at = self.confirmed_at(place);
             let delay = self.random.between(1, 10);
             self.schedule_in(delay, Event::Dispatch { term, place });
             let leadership = self.consensus.leaderships.get_mut(&term);
@@ -202,7 +202,7 @@ impl World {
     /// Closes the sessions of removed nodes.
     fn close_removed(&mut self, term: u64) {
         let Some(leadership) = self.consensus.leaderships.get_mut(&term) else { return };
-        let Some(replica) = &self.boards[leadership.place].replica else { return };
+        let Some(replica) = &self.nodes[leadership.place].replica else { return };
         let is_member = |contact: &Contact| replica.state.node(contact.node).is_some();
         let removed = leadership.contacts.extract_if(.., |_, contact| !is_member(contact));
         for (place, _) in removed.collect::<Vec<_>>() {
@@ -213,7 +213,7 @@ impl World {
     /// Sends an assignment, which may be delayed or duplicated, or break the session.
     pub(super) fn dispatch(&mut self, term: u64, place: Place) {
         let Some(leadership) = self.consensus.leaderships.get_mut(&term) else { return };
-        let Some(replica) = &self.boards[leadership.place].replica else { return };
+        let Some(replica) = &self.nodes[leadership.place].replica else { return };
         let Some(contact) = leadership.contacts.get_mut(&place) else { return };
         if !contact.is_connected {
             contact.is_sending = false;
@@ -262,7 +262,7 @@ impl World {
                 contact.silent_since.get_or_insert(now);
             }
         }
-        let session = &mut self.boards[place].agent.session;
+        let session = &mut self.nodes[place].agent.session;
         *session = session.filter(|session| session.number != number);
         let delay = self.random.between(20, 600);
         self.schedule_in(delay, Event::Connect(place));
@@ -276,11 +276,11 @@ impl World {
         assignment: &Arc<Assignment>,
         is_copy: bool,
     ) -> Verdict {
-        let board = &self.boards[place];
-        if !board.is_up {
+        let node = &self.nodes[place];
+        if !node.is_up {
             return Ok(());
         }
-        let is_current = board.agent.session.is_some_and(|it| it.number == session);
+        let is_current = node.agent.session.is_some_and(|it| it.number == session);
         if is_current && !self.is_through(place) {
             // The transport repeats it until the session ends.
             let assignment = Arc::clone(assignment);
@@ -288,15 +288,15 @@ impl World {
             self.schedule_in(100, message);
             return Ok(());
         }
-        let term = self.boards[place].agent.session.map(|it| it.term).filter(|_| is_current);
+        let term = self.nodes[place].agent.session.map(|it| it.term).filter(|_| is_current);
         let leadership = term.and_then(|term| self.consensus.leaderships.get_mut(&term));
         let contact = leadership.and_then(|it| it.contacts.get_mut(&place));
         if let Some(contact) = contact.filter(|it| !is_copy && it.number == session) {
             contact.on_the_way -= 1;
         }
-        let board = &mut self.boards[place];
-        if board.accept(assignment) {
-            let life = (board.power_life, board.daemon_life);
+        let node = &mut self.nodes[place];
+        if node.accept(assignment) {
+            let life = (node.power_life, node.daemon_life);
             self.judges.accepted(place, life, assignment.generation)?;
             self.look(place, 5);
         }
@@ -305,10 +305,10 @@ impl World {
 
     /// Sends the agent's reports to its leader, if it has one.
     pub(super) fn report(&mut self, place: Place, reports: Vec<TaskReport>) {
-        let Some(session) = self.boards[place].agent.session.filter(|_| !reports.is_empty()) else {
+        let Some(session) = self.nodes[place].agent.session.filter(|_| !reports.is_empty()) else {
             return;
         };
-        let node = self.boards[place].id;
+        let node = self.nodes[place].id;
         let (term, session) = (session.term, session.number);
         let trouble = self.conditions.trouble_percent;
         let mut delay = self.random.between(1, 10);
@@ -333,7 +333,7 @@ impl World {
         reports: Vec<TaskReport>,
     ) {
         let Some(leadership) = self.consensus.leaderships.get(&term) else { return };
-        if self.boards[place].hears(&self.boards[leadership.place]) {
+        if self.nodes[place].hears(&self.nodes[leadership.place]) {
             let states = reports.iter().map(|report| (report.id, report.status.state)).collect();
             let origin = Origin::Reports { place, session, states };
             self.propose(term, vec![Command::ReportTasks { node, reports }], origin);
@@ -342,14 +342,14 @@ impl World {
 }
 
 /// A node's join request.
-pub(super) fn admission(board: &Board, place: Place, tracks_volumes: bool) -> NodeAdmission {
+pub(super) fn admission(node: &SimulatedNode, place: Place, tracks_volumes: bool) -> NodeAdmission {
     NodeAdmission {
-        id: board.id,
+        id: node.id,
         spec: NodeSpec::default(),
         description: NodeDescription {
             hostname: format!("board-{place}"),
             platform: Platform { os: "linux".into(), architecture: "arm64".into() },
-            resources: board.resources,
+            resources: node.resources,
             capabilities: if tracks_volumes {
                 SchemaCapabilities::own().clone()
             } else {

@@ -13,7 +13,7 @@ use bramble_planner::{
 };
 
 use super::{
-    board::Place,
+    node::Place,
     consensus::Origin,
     disk::Stored,
     invariants::Verdict,
@@ -46,22 +46,22 @@ impl World {
         let delay = self.random.between(20, 900);
         self.schedule_in(delay, Event::TendDisk(place));
         for (_, task) in self.live().filter(|(at, _)| *at == place).collect::<Vec<_>>() {
-            self.judges.ledger.access(&mut self.boards[place], task)?;
+            self.judges.ledger.access(&mut self.nodes[place], task)?;
         }
-        if !self.boards[place].is_up {
+        if !self.nodes[place].is_up {
             return Ok(());
         }
         if self.random.percent(70) {
             self.refresh_map(place);
         }
-        self.boards[place].update_record(self.now);
-        if !self.boards[place].agent.cold_start.is_settled() {
+        self.nodes[place].update_record(self.now);
+        if !self.nodes[place].agent.cold_start.is_settled() {
             self.look(place, 10);
             return Ok(());
         }
-        let board = &self.boards[place];
-        for step in plan_storage(board.id, &board.agent.storage.map, &board.disk.inventory()) {
-            if self.boards[place].is_up {
+        let node = &self.nodes[place];
+        for step in plan_storage(node.id, &node.agent.storage.map, &node.disk.inventory()) {
+            if self.nodes[place].is_up {
                 self.take_step(place, step)?;
             }
         }
@@ -72,41 +72,41 @@ impl World {
     /// The map comes from the node's own leader, which may have been deposed.
     fn refresh_map(&mut self, place: Place) {
         let Some(term) = self.session_term(place) else { return };
-        let leader = &self.boards[self.consensus.leaderships[&term].place];
+        let leader = &self.nodes[self.consensus.leaderships[&term].place];
         if let Some(replica) = &leader.replica
-            && replica.state.version() > self.boards[place].agent.storage.map.generation.version
+            && replica.state.version() > self.nodes[place].agent.storage.map.generation.version
         {
-            self.boards[place].agent.storage.map = Arc::new(network_map(&replica.state, term));
+            self.nodes[place].agent.storage.map = Arc::new(network_map(&replica.state, term));
         }
     }
 
     fn session_term(&self, place: Place) -> Option<u64> {
-        self.boards[place].agent.session.filter(|_| self.is_through(place)).map(|it| it.term)
+        self.nodes[place].agent.session.filter(|_| self.is_through(place)).map(|it| it.term)
     }
 
     fn take_step(&mut self, place: Place, step: StorageStep) -> Verdict {
         self.trace(|| format!("node {place}: {step:?}"));
         let (id, now) = (VolumeId::from_random(self.random.id()), self.now);
-        let board = &mut self.boards[place];
+        let node = &mut self.nodes[place];
         match &step {
-            StorageStep::Create { copy, .. } => board.disk.create(&copy.name, id),
+            StorageStep::Create { copy, .. } => node.disk.create(&copy.name, id),
             StorageStep::Reidentify(copy) => {
-                let stored = board.disk.0.get_mut(&copy.name).expect("it was listed");
+                let stored = node.disk.0.get_mut(&copy.name).expect("it was listed");
                 (stored.local.copy.id, stored.local.copy.epoch, stored.lineage) = (id, 0, id);
                 stored.writes = 0;
             }
             StorageStep::Delete(copy) => {
-                let stored = board.disk.0.remove(&copy.name).expect("it was listed");
-                return self.judges.ledger.deleted(&self.boards, stored.lineage, stored.writes);
+                let stored = node.disk.0.remove(&copy.name).expect("it was listed");
+                return self.judges.ledger.deleted(&self.nodes, stored.lineage, stored.writes);
             }
             StorageStep::Send { copy, to, epoch, started } => {
-                let sending = &mut board.agent.storage.sending;
+                let sending = &mut node.agent.storage.sending;
                 sending.retain(|(_, until)| now < *until);
                 if sending.iter().all(|(other, _)| *other != step) {
                     sending.push((step.clone(), now + TIMEOUT));
-                    let mut stored = Box::new(board.disk.0[&copy.name].clone());
+                    let mut stored = Box::new(node.disk.0[&copy.name].clone());
                     (stored.local.copy.epoch, stored.local.is_untouched) = (*epoch, true);
-                    let (nodes, delay) = ([board.id, *to], self.random.wait(800));
+                    let (nodes, delay) = ([node.id, *to], self.random.wait(800));
                     self.schedule_in(delay, Event::Deliver { nodes, started: *started, stored });
                     self.strike(Point::Sent, nodes);
                 }
@@ -117,10 +117,10 @@ impl World {
 
     /// A transfer ends, possibly long after its source has failed or its migration has ended.
     pub(super) fn deliver(&mut self, nodes: [NodeId; 2], started: Version, stored: Stored) {
-        let Some(place) = self.place_of(nodes[1]).filter(|it| self.boards[*it].is_up) else {
+        let Some(place) = self.place_of(nodes[1]).filter(|it| self.nodes[*it].is_up) else {
             return;
         };
-        let (disk, new) = (&mut self.boards[place].disk.0, &stored.local.copy);
+        let (disk, new) = (&mut self.nodes[place].disk.0, &stored.local.copy);
         match disk.get(&new.name).map(|old| &old.local.copy) {
             Some(old) if old.holds(new) => {}
             Some(old) if old.id != new.id || old.epoch > new.epoch => {
@@ -136,19 +136,19 @@ impl World {
 
     fn report_disk(&mut self, place: Place) {
         let Some(term) = self.session_term(place) else { return };
-        let board = &self.boards[place];
-        let (memory, disk) = (&board.agent.storage, board.disk.inventory());
-        let basis = ReportBasis::new(board.id, &memory.map, &disk);
+        let member = &self.nodes[place];
+        let (memory, disk) = (&member.agent.storage, member.disk.inventory());
+        let basis = ReportBasis::new(member.id, &memory.map, &disk);
         let is_waiting = memory.pending.as_ref().is_some_and(|(_, until, _)| self.now < *until);
         if memory.map.survey.is_none() || is_waiting || basis == memory.reported {
             return;
         }
-        let (node, seen) = (board.id, memory.map.generation.version);
+        let (node, seen) = (member.id, memory.map.generation.version);
         let copies = disk.into_iter().map(|local| local.copy).collect();
         let report =
             VolumeCommand::Report(VolumeReport { node, seen, copies, failures: [].into() });
         let ticket = self.propose(term, vec![Command::Volume(report)], Origin::Operator);
-        let memory = &mut self.boards[place].agent.storage;
+        let memory = &mut self.nodes[place].agent.storage;
         memory.reported = ReportBasis::default();
         memory.pending = Some((ticket, self.now + TIMEOUT, basis));
     }
@@ -160,7 +160,7 @@ impl World {
         [before, after]: [&bramble_cluster::Volumes; 2],
     ) {
         use bramble_cluster::MigrationPhase::{Copied, Copying, Stopping};
-        for memory in self.boards.iter_mut().map(|board| &mut board.agent.storage) {
+        for memory in self.nodes.iter_mut().map(|node| &mut node.agent.storage) {
             if let Some((.., basis)) = memory.pending.take_if(|(pending, ..)| *pending == ticket) {
                 memory.reported = basis;
             }
@@ -203,7 +203,7 @@ impl World {
         let delay = self.random.between(100, 8_000);
         self.schedule_in(delay, Event::PowerOn(place));
         if self.random.percent(5) {
-            let lost = self.boards[place].disk.0.pop_last();
+            let lost = self.nodes[place].disk.0.pop_last();
             self.judges.ledger.destroyed.extend(lost.map(|(_, stored)| stored.lineage));
         }
     }

@@ -7,7 +7,7 @@ use bramble_cluster::{Assignment, ClusterState, NodeId, Resources, ServiceId, Ta
 use super::{
     Options,
     behaviour::{Behaviour, Behaviours},
-    board::{Agent, Board, Effect, Place, Process, Round},
+    node::{Agent, SimulatedNode, Effect, Place, Process, Round},
     consensus::Consensus,
     disk::{Disk, Stored},
     invariants::{Judges, Verdict},
@@ -73,7 +73,7 @@ pub(super) enum Event {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Conditions {
     /// The number of nodes.
-    pub(super) boards: usize,
+    pub(super) nodes: usize,
     /// The mean time between faults, in milliseconds.
     pub(super) disturbance: u64,
     /// The mean time between operator requests, in milliseconds.
@@ -90,7 +90,7 @@ pub(super) struct World {
     pub(super) now: u64,
     pub(super) random: Random,
     pub(super) conditions: Conditions,
-    pub(super) boards: Vec<Board>,
+    pub(super) nodes: Vec<SimulatedNode>,
     pub(super) consensus: Consensus,
     /// The count of operator requests, which numbers services and revisions.
     pub(super) operator_commands: u64,
@@ -109,18 +109,18 @@ impl World {
     pub(super) fn new(seed: u64, options: Options) -> Self {
         let mut random = Random::new(seed);
         let conditions = Conditions {
-            boards: random.pick(&[1, 2, 3, 3, 3, 4, 5, 7]),
+            nodes: random.pick(&[1, 2, 3, 3, 3, 4, 5, 7]),
             disturbance: random.pick(&[5_000, 20_000, 60_000]),
             operation: random.pick(&[3_000, 15_000, 60_000]),
             trouble_percent: random.pick(&[0, 1, 5]),
             has_volumes: Random::new(seed ^ VOLUMES).percent(40),
         };
-        let boards = (0..conditions.boards).map(|_| board(&mut random)).collect();
+        let nodes = (0..conditions.nodes).map(|_| node(&mut random)).collect();
         Self {
             now: 1_000_000,
             random,
             conditions,
-            boards,
+            nodes,
             consensus: Consensus::default(),
             operator_commands: 0,
             behaviours: BTreeMap::new(),
@@ -166,7 +166,7 @@ impl World {
             Event::Disturb => return self.disturb(),
             Event::Operate => self.operate(),
             Event::PowerOff { place, daemon_life } => {
-                if self.boards[place].daemon_life == daemon_life && !self.is_healing {
+                if self.nodes[place].daemon_life == daemon_life && !self.is_healing {
                     self.power_off(place);
                 }
             }
@@ -188,9 +188,9 @@ impl World {
                 self.reported(place, node, (term, session), reports);
             }
             Event::Acknowledged { place, session, states } => {
-                let agent = &self.boards[place].agent;
+                let agent = &self.nodes[place].agent;
                 if agent.session.is_some_and(|current| current.number == session) {
-                    self.boards[place].acknowledge(&states);
+                    self.nodes[place].acknowledge(&states);
                     self.look(place, 5);
                 }
             }
@@ -208,35 +208,35 @@ impl World {
     /// Wakes a node's agent within the given number of milliseconds.
     pub(super) fn look(&mut self, place: Place, within: u64) {
         let at = self.now + self.random.between(1, within);
-        let board = &mut self.boards[place];
-        if board.is_up && board.wake_at.is_none_or(|planned| at < planned) {
-            board.wake_at = Some(at);
+        let node = &mut self.nodes[place];
+        if node.is_up && node.wake_at.is_none_or(|planned| at < planned) {
+            node.wake_at = Some(at);
             self.schedule(at, Event::Round(place));
         }
     }
 
     fn round(&mut self, place: Place) {
-        if self.boards[place].wake_at != Some(self.now) || !self.boards[place].is_up {
+        if self.nodes[place].wake_at != Some(self.now) || !self.nodes[place].is_up {
             return;
         }
-        self.boards[place].wake_at = None;
-        self.boards[place].agent.confirmed_at = self.confirmed_at(place);
-        let board = &mut self.boards[place];
+        self.nodes[place].wake_at = None;
+        self.nodes[place].agent.confirmed_at = self.confirmed_at(place);
+        let node = &mut self.nodes[place];
         let behaviours = Behaviours { behaviours: &self.behaviours, is_healing: self.is_healing };
         let Round { reports, effects, wake_at } =
-            board.round(self.now, &mut self.random, behaviours);
-        let (power_life, daemon_life) = (board.power_life, board.daemon_life);
+            node.round(self.now, &mut self.random, behaviours);
+        let (power_life, daemon_life) = (node.power_life, node.daemon_life);
         for (at, task, effect) in effects {
             self.schedule(at, Event::Effect { place, power_life, daemon_life, task, effect });
         }
-        let confirmed_at = self.boards[place].agent.confirmed_at;
+        let confirmed_at = self.nodes[place].agent.confirmed_at;
         let is_cut_off = confirmed_at.is_none_or(|at| self.now >= at + CUT_OFF_AFTER);
         // A partitioned agent wakes on the next heartbeat response.
         let answer_at = (is_cut_off && self.is_through(place)).then_some(self.now + 200);
         if let Some(wake_at) = [wake_at, answer_at].into_iter().flatten().min() {
             // The agent's timers have a few milliseconds of jitter.
             let at = wake_at.max(self.now + 1) + self.random.between(0, 10);
-            self.boards[place].wake_at = Some(at);
+            self.nodes[place].wake_at = Some(at);
             self.schedule(at, Event::Round(place));
         }
         self.report(place, reports);
@@ -249,20 +249,20 @@ impl World {
         task: TaskId,
         effect: Effect,
     ) -> Verdict {
-        let board = &mut self.boards[place];
+        let node = &mut self.nodes[place];
         let is_from_supervisor = !matches!(effect, Effect::Prepared { .. } | Effect::Removed);
-        if board.power_life != power_life || (!is_from_supervisor && board.daemon_life != daemon_life) {
+        if node.power_life != power_life || (!is_from_supervisor && node.daemon_life != daemon_life) {
             return Ok(());
         }
         if self.is_healing && matches!(effect, Effect::Crashed { .. }) {
             return Ok(());
         }
-        board.finish(task, effect, self.now);
-        if board.is_live(task) && matches!(effect, Effect::Started { .. }) {
+        node.finish(task, effect, self.now);
+        if node.is_live(task) && matches!(effect, Effect::Started { .. }) {
             self.let_live(place, task);
-            self.judges.started(&self.boards, place, task)?;
+            self.judges.started(&self.nodes, place, task)?;
             if self.options.tracks_volumes {
-                self.judges.ledger.access(&mut self.boards[place], task)?;
+                self.judges.ledger.access(&mut self.nodes[place], task)?;
             }
         }
         self.look(place, 10);
@@ -276,9 +276,9 @@ impl World {
 
     /// Schedules a started container's crash or completion, if any.
     fn let_live(&mut self, place: Place, task: TaskId) {
-        let board = &self.boards[place];
-        let (power_life, daemon_life) = (board.power_life, board.daemon_life);
-        let container = &board.containers[&task];
+        let node = &self.nodes[place];
+        let (power_life, daemon_life) = (node.power_life, node.daemon_life);
+        let container = &node.containers[&task];
         let behaviour = self.behaviour(container.service);
         let end = |world: &mut Self, mean: u64, effect| {
             let at = world.now + world.random.wait(mean);
@@ -294,7 +294,7 @@ impl World {
     }
 
     pub(super) fn place_of(&self, node: NodeId) -> Option<Place> {
-        self.boards.iter().position(|board| board.id == node)
+        self.nodes.iter().position(|member| member.id == node)
     }
 
     /// The leader that a quorum follows, if there is one, and its state.
@@ -304,13 +304,13 @@ impl World {
         if *term != self.consensus.term || !self.has_quorum(place) {
             return None;
         }
-        Some((*term, place, &self.boards[place].replica.as_ref()?.state))
+        Some((*term, place, &self.nodes[place].replica.as_ref()?.state))
     }
 
     /// Whether a node can reach a majority of the voters.
     pub(super) fn has_quorum(&self, place: Place) -> bool {
-        let (voters, me) = (&self.consensus.voters, &self.boards[place]);
-        let heard = self.boards.iter().filter(|it| it.hears(me) && voters.contains(&it.id));
+        let (voters, me) = (&self.consensus.voters, &self.nodes[place]);
+        let heard = self.nodes.iter().filter(|it| it.hears(me) && voters.contains(&it.id));
         voters.contains(&me.id) && heard.count() * 2 > voters.len()
     }
 
@@ -347,7 +347,7 @@ impl World {
     /// Whether no container started or exited recently, so that the leader's view is current.
     pub(super) fn is_still(&self) -> bool {
         let just_now = self.now.saturating_sub(5_000);
-        let mut containers = self.boards.iter().flat_map(|board| board.containers.values());
+        let mut containers = self.nodes.iter().flat_map(|node| node.containers.values());
         containers.all(|container| match container.process {
             Process::Starting { .. } => false,
             Process::Live { since } => since < just_now,
@@ -357,25 +357,25 @@ impl World {
 
     /// The live containers on all nodes.
     pub(super) fn live(&self) -> impl Iterator<Item = (Place, TaskId)> {
-        self.boards.iter().enumerate().flat_map(|(place, board)| {
+        self.nodes.iter().enumerate().flat_map(|(place, node)| {
             let live = |process| matches!(process, Process::Live { .. });
-            let containers = board.containers.iter();
+            let containers = node.containers.iter();
             containers.filter(move |it| live(it.1.process)).map(move |(id, _)| (place, *id))
         })
     }
 }
 
 /// The most up-to-date replica.
-pub(super) fn newest(boards: &[Board]) -> &ClusterState {
-    let replicas = boards.iter().filter_map(|board| board.replica.as_ref());
+pub(super) fn newest(nodes: &[SimulatedNode]) -> &ClusterState {
+    let replicas = nodes.iter().filter_map(|node| node.replica.as_ref());
     let newest = replicas.max_by_key(|replica| replica.state.version());
     &newest.expect("there is a voter").state
 }
 
 /// A node with a blank SD card.
-pub(super) fn board(random: &mut Random) -> Board {
+pub(super) fn node(random: &mut Random) -> SimulatedNode {
     let gibibyte = 1 << 30;
-    Board {
+    SimulatedNode {
         id: NodeId::from_random(random.id()),
         resources: Resources {
             nano_cpus: 4_000_000_000,

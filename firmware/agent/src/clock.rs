@@ -16,7 +16,7 @@ const FILE: &str = "board-clock";
 /// Milliseconds since the Unix epoch. The system clock is sampled once per boot; after that, time
 /// advances with `CLOCK_BOOTTIME`, which cannot be set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct BoardClock {
+pub(crate) struct NodeClock {
     booted_at: Timestamp,
 }
 
@@ -31,7 +31,7 @@ enum Stored {
 pub enum LoadClockError {
     /// The boot ID could not be read.
     #[error("failed to read the boot ID")]
-    BootId(#[source] bramble_host::ReadBoardError),
+    BootId(#[source] bramble_host::ReadHostError),
     /// The file could not be written.
     #[error("failed to write {}", path.display())]
     Write {
@@ -43,7 +43,7 @@ pub enum LoadClockError {
     },
 }
 
-impl BoardClock {
+impl NodeClock {
     /// Loads the clock that an earlier daemon of this boot saved in `run`, or creates one.
     pub(crate) fn load(run: &Path) -> Result<Self, LoadClockError> {
         let boot_id = bramble_host::boot_id(&bramble_host::Sources::default())
@@ -70,7 +70,7 @@ impl BoardClock {
 
     /// Samples the system clock together with this clock.
     pub(crate) fn system_clock(&self) -> SystemClock {
-        SystemClock { system: bramble_containers::now(), board: self.now() }
+        SystemClock { system: bramble_containers::now(), node_time: self.now() }
     }
 }
 
@@ -78,16 +78,16 @@ impl BoardClock {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SystemClock {
     system: Timestamp,
-    board: Timestamp,
+    node_time: Timestamp,
 }
 
 impl SystemClock {
     /// Converts system time to node time. Assumes that the system clock was not set since `at`.
-    pub(crate) fn board_time(self, at: Timestamp) -> Timestamp {
+    pub(crate) fn node_time(self, at: Timestamp) -> Timestamp {
         if at > self.system {
-            self.board + at.since(self.system)
+            self.node_time + at.since(self.system)
         } else {
-            self.board - self.system.since(at)
+            self.node_time - self.system.since(at)
         }
     }
 }
@@ -104,8 +104,8 @@ mod tests {
     #[test]
     fn a_restarted_daemon_reads_the_same_clock() {
         let run = tempfile::tempdir().expect("a directory");
-        let first = BoardClock::load(run.path()).expect("a clock");
-        let second = BoardClock::load(run.path()).expect("a clock");
+        let first = NodeClock::load(run.path()).expect("a clock");
+        let second = NodeClock::load(run.path()).expect("a clock");
         assert_eq!(first, second);
         assert!(second.now() >= first.now());
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -116,9 +116,9 @@ mod tests {
     #[test]
     fn system_time_converts_to_node_time() {
         let at = Timestamp::from_millis;
-        let clock = SystemClock { system: at(10_000), board: at(4_000) };
-        assert_eq!(clock.board_time(at(9_500)), at(3_500));
-        assert_eq!(clock.board_time(at(10_500)), at(4_500));
+        let clock = SystemClock { system: at(10_000), node_time: at(4_000) };
+        assert_eq!(clock.node_time(at(9_500)), at(3_500));
+        assert_eq!(clock.node_time(at(10_500)), at(4_500));
     }
 
     #[test]
@@ -127,7 +127,7 @@ mod tests {
         let stored = Stored::V1 { boot_id: "other".to_owned(), booted_at: Timestamp::default() };
         let bytes = postcard::to_stdvec(&stored).expect("encodes");
         fs::write(run.path().join(FILE), bytes).expect("writes");
-        let clock = BoardClock::load(run.path()).expect("a clock");
+        let clock = NodeClock::load(run.path()).expect("a clock");
         assert_ne!(clock.booted_at, Timestamp::default());
     }
 }

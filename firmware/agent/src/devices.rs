@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc, thread, time::Duration};
 
-use bramble_cluster::{BoardDevice, DeviceUse};
+use bramble_cluster::{NodeDevice, DeviceUse};
 use bramble_host::{Announcements, Places, Sources, devices};
 use bramble_workload::DeviceMapping;
 use tokio::sync::watch;
@@ -11,12 +11,12 @@ use tokio::sync::watch;
 const SETTLE: Duration = Duration::from_millis(300);
 
 /// This node's current devices.
-pub(crate) type Devices = watch::Receiver<Arc<Vec<BoardDevice>>>;
+pub(crate) type Devices = watch::Receiver<Arc<Vec<NodeDevice>>>;
 
 /// Watches this node's devices.
 pub(crate) struct WatchedDevices {
     places: Places,
-    known: watch::Sender<Arc<Vec<BoardDevice>>>,
+    known: watch::Sender<Arc<Vec<NodeDevice>>>,
 }
 
 impl WatchedDevices {
@@ -64,7 +64,7 @@ impl WatchedDevices {
 /// Finds the devices that a task uses among those of this node.
 pub(crate) fn resolve(
     used: &[DeviceUse],
-    known: &[BoardDevice],
+    known: &[NodeDevice],
 ) -> Result<Vec<DeviceMapping>, String> {
     let device = |used: &DeviceUse| {
         let source = used.source.find(known);
@@ -88,10 +88,10 @@ mod tests {
 
     #[test]
     fn a_hotplugged_device_is_mapped_to_the_requested_path() {
-        let stick = BoardDevice {
+        let stick = NodeDevice {
             path: "/dev/ttyUSB3".to_owned(),
             usb: Some(UsbDevice { vendor: 0x10c4, product: 0xea60, serial: String::new() }),
-            ..BoardDevice::default()
+            ..NodeDevice::default()
         };
         let used = ["usb:10c4:ea60:/dev/zigbee:rw", "/dev/fuse"].map(|it| it.parse().unwrap());
         let device = |source: &str, target: &str, access: &str| DeviceMapping {

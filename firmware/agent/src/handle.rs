@@ -26,7 +26,7 @@ use tokio::{
 
 use crate::{
     blobs,
-    clock::BoardClock,
+    clock::NodeClock,
     cold_start::{COLD_START_FILE, RecordFile, Starter},
     devices::{Devices, WatchedDevices},
     error::{AgentError, StartError},
@@ -41,7 +41,7 @@ use crate::{
     session::{Listing, Managers, Session},
     surroundings::{OwnSession, Surroundings},
     tasks::Tasks,
-    template::BoardFacts,
+    template::NodeFacts,
 };
 
 /// The sensor polling interval.
@@ -158,16 +158,16 @@ impl Agent {
         let devices = watched.subscribe();
         let surroundings = tell_more(surroundings, keys.clone(), devices.clone());
         let described = (surroundings.describe)();
-        let board = BoardFacts::of(config.node, &described);
+        let node = NodeFacts::of(config.node, &described);
         let (links, map) = (config.links, orders.maps().routing());
-        let reloads = Reloads::new(orders.subscribe(), supervisor.clone(), board.clone(), map.clone());
+        let reloads = Reloads::new(orders.subscribe(), supervisor.clone(), node.clone(), map.clone());
         let (dial, platform) = (Arc::clone(&surroundings.blobs), described.platform.clone());
         let store = images.clone();
         let supply =
             Images { store, dial, platform, orders: orders.clone(), outbox: outbox.clone() };
 
         let tools =
-            Tools::new(supervisor.clone(), supply.clone(), board, links.clone(), devices.clone(), map);
+            Tools::new(supervisor.clone(), supply.clone(), node, links.clone(), devices.clone(), map);
         let jobs = Jobs::new(tools);
         let containers = (supervisor.containers(), supervisor.health_statuses());
         let runner = Tasks::take_over(orders.clone(), containers, outbox.clone(), jobs, starter);
@@ -368,7 +368,7 @@ fn load(
     surroundings: &Surroundings,
 ) -> Result<(Orders, Starter), StartError> {
     let AgentConfig { run_dir, data_dir, cluster, node, .. } = config;
-    let orders = Orders::load(run_dir, *cluster, BoardClock::load(run_dir)?);
+    let orders = Orders::load(run_dir, *cluster, NodeClock::load(run_dir)?);
     let (path, key) = (data_dir.join(COLD_START_FILE), surroundings.disk_key.clone());
     let file = RecordFile { path, key, cluster: *cluster };
     Ok((orders.clone(), Starter::load(*node, run_dir, file, orders)))
@@ -393,13 +393,13 @@ async fn keep_session(session: Session, keys: TunnelKeys) -> Result<Infallible, 
 
 /// Reconciles container networking with the network map.
 async fn serve_network(
-    (board, map): (NodeId, watch::Receiver<Arc<NetworkMap>>),
+    (node, map): (NodeId, watch::Receiver<Arc<NetworkMap>>),
     links: ContainerLinks,
     proxy_dir: std::path::PathBuf,
     keys: TunnelKeys,
     problem: watch::Sender<Option<String>>,
 ) -> Result<Infallible, AgentError> {
-    match serve_containers(board, map, &links, RESOLV_CONF.into(), proxy_dir, keys, problem).await {}
+    match serve_containers(node, map, &links, RESOLV_CONF.into(), proxy_dir, keys, problem).await {}
 }
 
 async fn watch_sensors(

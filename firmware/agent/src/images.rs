@@ -15,7 +15,7 @@ use bramble_cluster::{
     TaskState, TaskStatus, chain,
 };
 use bramble_images::{
-    BlobSource, BoardSource, Credentials, FetchError, ImageStore, Progress, PullError,
+    BlobSource, PeerSource, Credentials, FetchError, ImageStore, Progress, PullError,
     RegistrySource, StoredImage,
 };
 use bramble_peering::Dial;
@@ -25,9 +25,9 @@ use crate::{orders::Orders, outbox::Outbox};
 
 /// The attempts to fetch from peers before using the registry. The node that pulls the image may
 /// receive its assignment slightly later.
-const BOARD_ROUNDS: usize = 4;
+const NODE_ROUNDS: usize = 4;
 /// The delay between those attempts.
-const BOARD_PAUSE: Duration = Duration::from_secs(1);
+const NODE_PAUSE: Duration = Duration::from_secs(1);
 /// The initial retry delay. It doubles with each failure.
 const AGAIN_FIRST: Duration = Duration::from_secs(5);
 /// The maximum retry delay.
@@ -142,12 +142,12 @@ impl Images {
         };
         let names = BTreeSet::from_iter(is_named.then(|| name.clone()));
         tracing::info!(%name, %image, holders = holders.len(), "pulling image");
-        let rounds = if holders.is_empty() { 0 } else { BOARD_ROUNDS };
+        let rounds = if holders.is_empty() { 0 } else { NODE_ROUNDS };
         for _ in 0..rounds {
             let sources = holders.iter().map(|holder| self.source(holder)).collect();
             let progress = progress();
             match self.store.fetch(image, names.clone(), sources, progress).await {
-                Err(FetchError::Refused { .. }) if may_pull => sleep(BOARD_PAUSE).await,
+                Err(FetchError::Refused { .. }) if may_pull => sleep(NODE_PAUSE).await,
                 result => return Ok(result?),
             }
         }
@@ -165,7 +165,7 @@ impl Images {
         let (dial, holder) = (Arc::clone(&self.dial), holder.clone());
         let address = holder.addresses.first().map(|address| address.ip().to_string());
         let name = address.unwrap_or_else(|| holder.id.to_string());
-        Box::new(BoardSource::new(name, move || dial(holder.clone())))
+        Box::new(PeerSource::new(name, move || dial(holder.clone())))
     }
 
     /// The task as it appears in the current assignment.

@@ -28,7 +28,7 @@ use crate::{
     secrets_and_configs::{self, SecretsAndConfigs},
     images::Images,
     links::linked,
-    template::{self, BoardFacts},
+    template::{self, NodeFacts},
     volumes,
     work::tasks,
 };
@@ -71,7 +71,7 @@ pub(crate) struct Tools {
     pub(crate) runtime: Runtime,
     /// Fetches missing images.
     pub(crate) supply: Images,
-    pub(crate) board: BoardFacts,
+    pub(crate) node: NodeFacts,
     pub(crate) links: ContainerLinks,
     pub(crate) devices: Devices,
     pub(crate) map: watch::Receiver<Arc<NetworkMap>>,
@@ -89,14 +89,14 @@ impl Tools {
     pub(crate) fn new(
         supervisor: Supervisor,
         supply: Images,
-        board: BoardFacts,
+        node: NodeFacts,
         links: ContainerLinks,
         devices: Devices,
         map: watch::Receiver<Arc<NetworkMap>>,
     ) -> Self {
         let preparing = Arc::new(Semaphore::new(PREPARING));
         let runtime = Runtime { supervisor, images: supply.store.clone() };
-        Self { runtime, supply, board, links, devices, map, preparing }
+        Self { runtime, supply, node, links, devices, map, preparing }
     }
 }
 
@@ -250,13 +250,13 @@ impl Tools {
         };
         let mounted = volumes::wait_for_mounts(&self.runtime.supervisor, &task);
         give_up.run_until_cancelled(mounted).await.ok_or("cancelled")?;
-        let board = self.facts_for(&task).await;
-        volumes::verify(&self.runtime.supervisor, &board, &task).await?;
-        let mut spec = template::fill(&task, &board).map_err(|error| chain(&error))?;
+        let facts = self.facts_for(&task).await;
+        volumes::verify(&self.runtime.supervisor, &facts, &task).await?;
+        let mut spec = template::fill(&task, &facts).map_err(|error| chain(&error))?;
         let content = Content {
             images: &self.supply,
             supervisor: &self.runtime.supervisor,
-            node: self.board.id,
+            node: self.node.id,
             task: task.id,
             rootfs: rootfs_name(task.id),
             cancel: give_up,
@@ -265,7 +265,7 @@ impl Tools {
         self.share_name_files(&task, &mut spec);
         // Take the permit only now, so that quick local work does not queue behind downloads.
         let _slot = self.preparing.acquire().await.map_err(|error| chain(&error))?;
-        let files = secrets_and_configs::files(&task, &board, &spec, &objects);
+        let files = secrets_and_configs::files(&task, &facts, &spec, &objects);
         let files = files.map_err(|error| chain(&error))?;
         let spec = self.effective_spec(&task, spec, image).await?;
         let name = rootfs_name(task.id);
@@ -275,26 +275,26 @@ impl Tools {
         );
         let rootfs = rootfs.map_err(|error| chain(&error))?;
         let workload = Workload::new(task.id.into(), Owner::Task(task.id), spec, rootfs, network?);
-        let node = self.map.borrow().boards.get(&self.board.id).and_then(|node| node.ip);
+        let node = self.map.borrow().nodes.get(&self.node.id).and_then(|node| node.ip);
         let gateway =
-            node.filter(|_| workload.network != NetworkMode::Board).unwrap_or(workload.gateway);
+            node.filter(|_| workload.network != NetworkMode::Host).unwrap_or(workload.gateway);
         let log_source = crate::saved_logs::source(&task, &self.runtime.images, image);
         self.runtime
             .create(Workload { gateway, log_source, files, ..workload })
             .await
             .map_err(|error| chain(&error))?;
         // A volume that was deleted in the meantime has just been created again, empty.
-        volumes::verify(&self.runtime.supervisor, &board, &task).await
+        volumes::verify(&self.runtime.supervisor, &facts, &task).await
     }
 
     /// After a boot, the assignment arrives just before the map that has this node's name.
-    async fn facts_for(&self, task: &AssignedTask) -> BoardFacts {
+    async fn facts_for(&self, task: &AssignedTask) -> NodeFacts {
         if task.spec.container.uses_node_name() {
             let mut maps = self.map.clone();
-            let listed = maps.wait_for(|map| map.boards.contains_key(&self.board.id));
+            let listed = maps.wait_for(|map| map.nodes.contains_key(&self.node.id));
             let _ = tokio::time::timeout(MAP_TIMEOUT, listed).await;
         }
-        self.board.named_by(&self.map.borrow())
+        self.node.named_by(&self.map.borrow())
     }
 
     /// Resolves the devices and image defaults of a task whose templates are expanded.
@@ -318,7 +318,7 @@ impl Tools {
             return Ok(());
         }
         let image = self.supply.find(task).ok_or("image not found on this node")?;
-        let spec = template::fill(task, &self.board).map_err(|error| chain(&error))?;
+        let spec = template::fill(task, &self.node).map_err(|error| chain(&error))?;
         let spec = self.effective_spec(task, spec, image.digest).await?;
         spec.save(layout, id).map_err(|error| chain(&error))
     }
@@ -355,7 +355,7 @@ impl Tools {
             ContainerNetwork::Nothing => LinkedContainer::default(),
             // A task lacks addresses only while some node does not support networks.
             ContainerNetwork::Own if !task.attachments.is_empty() => linked(task),
-            ContainerNetwork::Own | ContainerNetwork::Board => return Ok(NetworkMode::Board),
+            ContainerNetwork::Own | ContainerNetwork::Host => return Ok(NetworkMode::Host),
         };
         let primary = container.identity.as_ref().map(|identity| &identity.primary);
         let ip = primary.or_else(|| container.places.first()).map(|place| place.ip);

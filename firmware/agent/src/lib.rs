@@ -11,7 +11,7 @@
 //! - **outbox**: the latest status report of each task, held until it is committed.
 //! - **work**: local task state, which combines the supervisor's view with the jobs in progress.
 //! - **job**: one background operation on one task. The loop never waits for it.
-//! - **node clock** (`BoardClock`): monotonic. Reports convert its timestamps to cluster time.
+//! - **node clock** (`NodeClock`): monotonic. Reports convert its timestamps to cluster time.
 //!
 //! # Invariants
 //! - A stale assignment is rejected regardless of its sender, even after a daemon restart.

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 
 use self::{maps::Maps, record::Record};
 use crate::{
-    clock::{BoardClock, SystemClock},
+    clock::{NodeClock, SystemClock},
     work::Refusal,
 };
 
@@ -48,7 +48,7 @@ pub(crate) struct Orders(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    clock: BoardClock,
+    clock: NodeClock,
     record: Record,
     current: watch::Sender<Current>,
     map: watch::Sender<Arc<NetworkMap>>,
@@ -77,7 +77,7 @@ struct LeadersWord {
 
 impl Orders {
     /// Loads any state that an earlier daemon saved in `run` for this cluster.
-    pub(crate) fn load(run: &Path, cluster: ClusterId, clock: BoardClock) -> Self {
+    pub(crate) fn load(run: &Path, cluster: ClusterId, clock: NodeClock) -> Self {
         let record = Record::new(run, cluster);
         let assignment = Arc::new(record.assignment().unwrap_or_default());
         let confirmed_at = record.confirmed_at();
@@ -110,14 +110,14 @@ impl Orders {
 
     /// The cluster time, once a leader has reported it.
     pub(crate) fn cluster_now(&self) -> Option<Timestamp> {
-        self.word().clocks.map(|(cluster, board)| cluster + self.now().since(board))
+        self.word().clocks.map(|(cluster, node)| cluster + self.now().since(node))
     }
 
     /// Converts node time to cluster time.
     pub(crate) fn cluster_time(&self, at: Timestamp) -> Timestamp {
         match self.word().clocks {
-            Some((cluster, board)) if at > board => cluster + at.since(board),
-            Some((cluster, board)) => cluster - board.since(at),
+            Some((cluster, node)) if at > node => cluster + at.since(node),
+            Some((cluster, node)) => cluster - node.since(at),
             None => at,
         }
     }

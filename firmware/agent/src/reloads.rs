@@ -12,7 +12,7 @@ use crate::{
     error::AgentError,
     orders::Current,
     reconciler::{Reconcile, Step},
-    template::{self, BoardFacts},
+    template::{self, NodeFacts},
 };
 
 /// The delay before a failed reload is retried.
@@ -24,7 +24,7 @@ pub(crate) struct Reloads {
     current: watch::Receiver<Current>,
     containers: watch::Receiver<Containers>,
     supervisor: Supervisor,
-    board: BoardFacts,
+    node: NodeFacts,
     map: watch::Receiver<Arc<NetworkMap>>,
     /// The content last delivered to each task.
     given: BTreeMap<TaskId, SecretsAndConfigs>,
@@ -36,7 +36,7 @@ impl Reloads {
     pub(crate) fn new(
         current: watch::Receiver<Current>,
         supervisor: Supervisor,
-        board: BoardFacts,
+        node: NodeFacts,
         map: watch::Receiver<Arc<NetworkMap>>,
     ) -> Self {
         let containers = supervisor.containers();
@@ -44,7 +44,7 @@ impl Reloads {
             current,
             containers,
             supervisor,
-            board,
+            node,
             map,
             given: BTreeMap::new(),
             giving: JoinSet::new(),
@@ -53,9 +53,9 @@ impl Reloads {
 
     fn give(&mut self, task: &AssignedTask, objects: SecretsAndConfigs, signal: u8) {
         let (id, supervisor) = (task.id, self.supervisor.clone());
-        let board = self.board.named_by(&self.map.borrow());
-        let files = template::fill(task, &board)
-            .and_then(|spec| secrets_and_configs::files(task, &board, &spec, &objects));
+        let node = self.node.named_by(&self.map.borrow());
+        let files = template::fill(task, &node)
+            .and_then(|spec| secrets_and_configs::files(task, &node, &spec, &objects));
         self.given.insert(id, objects);
         match files {
             Err(error) => tracing::warn!(%id, %error, "cannot reload the task's secrets and configs"),

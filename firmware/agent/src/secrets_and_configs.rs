@@ -8,7 +8,7 @@ use bramble_cluster::{
 };
 use bramble_containers::{ContainerFile, SpecError};
 
-use crate::template::{self, BoardFacts, values};
+use crate::template::{self, NodeFacts, values};
 
 /// A task's secrets and configs.
 pub(crate) type SecretsAndConfigs = BTreeMap<SecretOrConfigRevision, AssignedSecretOrConfig>;
@@ -32,7 +32,7 @@ pub fn expand(
     (node, description): (NodeId, &NodeDescription),
     objects: &BTreeMap<SecretOrConfigRevision, AssignedSecretOrConfig>,
 ) -> Result<(ContainerSpec, Vec<ContainerFile>), SpecError> {
-    let facts = BoardFacts::of(node, description);
+    let facts = NodeFacts::of(node, description);
     let spec = template::fill(task, &facts)?;
     files(task, &facts, &spec, objects).map(|files| (spec, files))
 }
@@ -40,7 +40,7 @@ pub fn expand(
 /// Builds the files for a task's container. The templates in `spec` must already be expanded.
 pub(crate) fn files(
     task: &AssignedTask,
-    board: &BoardFacts,
+    node: &NodeFacts,
     spec: &ContainerSpec,
     objects: &SecretsAndConfigs,
 ) -> Result<Vec<ContainerFile>, SpecError> {
@@ -50,7 +50,7 @@ pub(crate) fn files(
             return Err(SpecError { field, reason });
         };
         let content = match object.has_templates {
-            true => fill(task, board, spec, objects, (file, &object.content))?,
+            true => fill(task, node, spec, objects, (file, &object.content))?,
             false => object.content.clone(),
         };
         let SecretOrConfigFile { user, group, mode, .. } = *file;
@@ -64,13 +64,13 @@ pub(crate) fn files(
 /// "target"}}`.
 fn fill(
     task: &AssignedTask,
-    board: &BoardFacts,
+    node: &NodeFacts,
     spec: &ContainerSpec,
     objects: &SecretsAndConfigs,
     (file, content): (&SecretOrConfigFile, &Content),
 ) -> Result<Content, SpecError> {
     let text = read(file, content).map_err(|reason| SpecError { field: name_of(file), reason })?;
-    let filled = values(task, board).expand_with(text, |call| {
+    let filled = values(task, node).expand_with(text, |call| {
         let (function, argument) = call.split_once(char::is_whitespace)?;
         let argument = argument.trim().strip_prefix(['"', '`'])?.strip_suffix(['"', '`'])?;
         let object = |kind| {

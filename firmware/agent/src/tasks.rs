@@ -97,8 +97,8 @@ impl Tasks {
         }
         let now = self.orders.now();
         let offset = self.orders.system_clock();
-        let board_time = |at: Timestamp| offset.board_time(at);
-        let observed = self.work.observed(&containers, confirmed_at, board_time);
+        let node_time = |at: Timestamp| offset.node_time(at);
+        let observed = self.work.observed(&containers, confirmed_at, node_time);
         self.starter.plan(&current, &observed, now)
     }
 

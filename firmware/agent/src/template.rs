@@ -8,7 +8,7 @@ use bramble_containers::SpecError;
 
 /// The node properties available to templates.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct BoardFacts {
+pub(crate) struct NodeFacts {
     /// The node's ID.
     pub(crate) id: NodeId,
     /// Its host name.
@@ -17,7 +17,7 @@ pub(crate) struct BoardFacts {
     pub(crate) platform: Platform,
 }
 
-impl BoardFacts {
+impl NodeFacts {
     /// Extracts them from a node description.
     pub(crate) fn of(id: NodeId, described: &NodeDescription) -> Self {
         let (hostname, platform) = (described.hostname.clone(), described.platform.clone());
@@ -26,19 +26,19 @@ impl BoardFacts {
 
     /// The facts with the host name that the node has in its cluster.
     pub(crate) fn named_by(&self, map: &NetworkMap) -> Self {
-        let hostname = map.boards.get(&self.id).map_or(&self.hostname, |node| &node.hostname);
+        let hostname = map.nodes.get(&self.id).map_or(&self.hostname, |node| &node.hostname);
         Self { hostname: hostname.clone(), ..self.clone() }
     }
 }
 
 /// A task's container spec, with the templates in its environment, hostname and mounts expanded.
-pub(crate) fn fill(task: &AssignedTask, board: &BoardFacts) -> Result<ContainerSpec, SpecError> {
-    let values = values(task, board);
+pub(crate) fn fill(task: &AssignedTask, node: &NodeFacts) -> Result<ContainerSpec, SpecError> {
+    let values = values(task, node);
     let mut spec = task.spec.container.clone();
     fill_text(&values, "hostname", &mut spec.hostname)?;
-    let is_on_host = task.spec.network() == ContainerNetwork::Board;
+    let is_on_host = task.spec.network() == ContainerNetwork::Host;
     if is_on_host && spec.hostname.is_empty() && !task.compose_name.is_empty() {
-        spec.hostname.clone_from(&board.hostname);
+        spec.hostname.clone_from(&node.hostname);
     }
     for (index, entry) in spec.environment.iter_mut().enumerate() {
         fill_text(&values, &format!("environment[{index}]"), entry)?;
@@ -58,12 +58,12 @@ pub(crate) fn fill(task: &AssignedTask, board: &BoardFacts) -> Result<ContainerS
 }
 
 /// The values that the templates of a task have on this node.
-pub(crate) fn values(task: &AssignedTask, board: &BoardFacts) -> Context {
+pub(crate) fn values(task: &AssignedTask, node: &NodeFacts) -> Context {
     Context {
         service: (task.service, task.service_name.clone()),
         labels: task.service_labels.clone(),
-        node: (board.id, board.hostname.clone()),
-        platform: board.platform.clone(),
+        node: (node.id, node.hostname.clone()),
+        platform: node.platform.clone(),
         task: task.id,
         slot: Some(task.slot),
     }
@@ -109,7 +109,7 @@ mod tests {
             compose_name: String::new(),
             service_labels: Default::default(),
         };
-        fill(&task, &BoardFacts { hostname: "shed".to_owned(), ..BoardFacts::default() })
+        fill(&task, &NodeFacts { hostname: "shed".to_owned(), ..NodeFacts::default() })
     }
 
     #[test]

@@ -130,19 +130,19 @@ impl Work {
         }
     }
 
-    /// Builds the planner's input. `board_time` converts the supervisor's timestamps.
+    /// Builds the planner's input. `node_time` converts the supervisor's timestamps.
     pub(crate) fn observed(
         &self,
         containers: &TaskContainers<'_>,
         confirmed_at: Option<Timestamp>,
-        board_time: impl Fn(Timestamp) -> Timestamp,
+        node_time: impl Fn(Timestamp) -> Timestamp,
     ) -> Observed {
         let ids: BTreeSet<TaskId> = self.tasks.keys().chain(containers.keys()).copied().collect();
         let nothing = InHand::default();
         let observe = |id: TaskId| {
             let task = self.tasks.get(&id).unwrap_or(&nothing);
             let state = containers.get(&id).copied();
-            let phase = phase(task, state, &board_time);
+            let phase = phase(task, state, &node_time);
             let (reported, health, spec) = (task.reported, task.health.clone(), task.spec.clone());
             (id, ObservedTask { phase, reported, health, spec })
         };
@@ -215,7 +215,7 @@ impl Work {
 fn phase(
     task: &InHand,
     container: Option<&ContainerState>,
-    board_time: impl Fn(Timestamp) -> Timestamp,
+    node_time: impl Fn(Timestamp) -> Timestamp,
 ) -> Phase {
     if task.step == Step::Removing {
         return Phase::Removing;
@@ -226,7 +226,7 @@ fn phase(
         }
         (Some(ContainerState::Starting), _) => Phase::Starting { since: Timestamp::default() },
         (Some(ContainerState::Running { pid, since }), _) => {
-            let (pid, started_at) = (*pid, board_time(*since));
+            let (pid, started_at) = (*pid, node_time(*since));
             match task.stop {
                 Some(Stop { signalled_at, killed_at, reason }) => {
                     Phase::Stopping { pid, started_at, signalled_at, killed_at, reason }
@@ -237,11 +237,11 @@ fn phase(
         (Some(ContainerState::Exited(exit)), _) => Phase::Ended {
             exit_code: exit.code,
             is_out_of_memory: exit.is_out_of_memory,
-            at: board_time(exit.at),
+            at: node_time(exit.at),
             stopped_for: task.stop.map(|stop| stop.reason),
         },
         (Some(ContainerState::NotStarted { reason, at }), _) => {
-            Phase::Failed { error: reason.clone(), at: board_time(*at) }
+            Phase::Failed { error: reason.clone(), at: node_time(*at) }
         }
         (None, step) => match step.clone() {
             Step::None => Phase::Nothing,

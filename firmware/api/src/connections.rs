@@ -89,7 +89,7 @@ pub enum Client {
     /// A local process by PID; 0 if it is not visible from this namespace.
     Process(i32),
     /// Another node that forwards requests.
-    Board(NodeId),
+    Node(NodeId),
     /// The holder of these client credentials.
     Credential(CredentialId),
     /// A remote host, by IPv4 address or by IPv6 /64, within which hosts choose addresses freely.
@@ -279,7 +279,7 @@ async fn converse(
         // Cancel the first-request timeout.
         drop(asked.lock().unwrap_or_else(PoisonError::into_inner).take());
         let mut request = request.map(Body::new);
-        if matches!(client, Client::Board(_)) {
+        if matches!(client, Client::Node(_)) {
             request = request.map(|body| Upload::wrap(body, REFUSED_UPLOAD));
         }
         request.extensions_mut().insert(client.clone());

@@ -1,7 +1,7 @@
 //! An in-memory cluster for tests: commands apply immediately and streams are pipes.
 
 mod addresses;
-mod board;
+mod fake_node;
 mod client;
 pub mod containers;
 
@@ -47,7 +47,7 @@ use crate::{
 };
 
 pub use self::{
-    board::{FakeBoard, admission, node_id},
+    fake_node::{FakeNode, admission, node_id},
     client::{Answer, Client, Following},
 };
 
@@ -74,7 +74,7 @@ pub struct World {
     passed: AtomicU64,
     pub states: watch::Sender<Arc<ClusterState>>,
     leader: Mutex<Option<u8>>,
-    boards: Mutex<BTreeMap<u8, Router>>,
+    nodes: Mutex<BTreeMap<u8, Router>>,
     apis: Mutex<BTreeMap<u8, Arc<Control>>>,
     leaderships: Mutex<BTreeMap<u8, watch::Sender<Leadership>>>,
     /// The number of leader lookups.
@@ -104,7 +104,7 @@ impl World {
             passed: AtomicU64::new(0),
             states: watch::Sender::new(Arc::default()),
             leader: Mutex::new(None),
-            boards: Mutex::default(),
+            nodes: Mutex::default(),
             apis: Mutex::default(),
             leaderships: Mutex::default(),
             looks: AtomicUsize::new(0),
@@ -131,7 +131,7 @@ impl World {
         let images = vec![image()];
         world.apply(vec![Command::ReportImages { node: node_id(1), images }]);
         for number in 1..=count {
-            world.add_board(number, FakeBoard::new(number));
+            world.add_node(number, FakeNode::new(number));
         }
         world.lead(Some(1));
         world
@@ -150,7 +150,7 @@ impl World {
             (0..count).map(|_| tempfile::tempdir().expect("a directory")).collect();
         for (number, directory) in (1..).zip(&directories) {
             let images = ImageStore::open(ImageStoreOptions::new(directory.path())).expect("a store");
-            self.add_board(number, FakeBoard { images: Some(images), ..FakeBoard::new(number) });
+            self.add_node(number, FakeNode { images: Some(images), ..FakeNode::new(number) });
         }
         directories
     }
@@ -189,12 +189,12 @@ impl World {
     }
 
     /// Adds a node, replacing any with the same number.
-    pub fn add_board(self: &Arc<Self>, number: u8, mut board: FakeBoard) {
-        board.states = Some(self.states.subscribe());
+    pub fn add_node(self: &Arc<Self>, number: u8, mut node: FakeNode) {
+        node.states = Some(self.states.subscribe());
         let leadership = watch::Sender::new(Leadership::default());
         let cluster = self.cluster(number, leadership.subscribe());
-        let images = board.images.take().unwrap_or_else(|| self.images.clone());
-        let board = Arc::new(board);
+        let images = node.images.take().unwrap_or_else(|| self.images.clone());
+        let node = Arc::new(node);
         let directory = self.directory.path().join(format!("board-{number}"));
         let supervisor = Supervisor::absent(Layout::new(directory.join("run"), directory, "/"));
         let (links, layout) = (ContainerLinks::new(PathBuf::new()), supervisor.layout());
@@ -213,10 +213,10 @@ impl World {
         let control = Arc::new(Control {
             builder,
             cluster,
-            containers: board.clone(),
-            system: board.clone(),
-            membership: board.clone(),
-            node: board,
+            containers: node.clone(),
+            system: node.clone(),
+            membership: node.clone(),
+            node,
             engine,
             execs: Execs::default(),
             images,
@@ -233,7 +233,7 @@ impl World {
             os_offer: watch::Sender::default(),
             stores: Default::default(),
         });
-        self.boards
+        self.nodes
             .lock()
             .expect("a lock")
             .insert(number, router(Arc::clone(&control), self.routes));
@@ -315,14 +315,14 @@ impl World {
 
     /// Connects to a node's API.
     pub fn dial(&self, node: NodeId) -> io::Result<BoxedStream> {
-        let boards = self.boards.lock().expect("a lock");
-        let found = boards.iter().find(|(number, _)| node_id(**number) == node);
+        let nodes = self.nodes.lock().expect("a lock");
+        let found = nodes.iter().find(|(number, _)| node_id(**number) == node);
         let Some((_, router)) = found else {
             self.in_vain.notify_one();
             return Err(io::ErrorKind::HostUnreachable.into());
         };
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
-        let client = connections::Client::Board(node);
+        let client = connections::Client::Node(node);
         let serving = tokio::spawn(Connections::default().serve(far, client, router.clone()));
         self.served.lock().expect("a lock").push((node, serving));
         Ok(Box::new(near))
@@ -351,19 +351,19 @@ impl World {
 
     /// Disconnects a node.
     pub fn cut(&self, number: u8) {
-        self.boards.lock().expect("a lock").remove(&number);
+        self.nodes.lock().expect("a lock").remove(&number);
         let served = self.served.lock().expect("a lock");
         served.iter().filter(|(at, _)| *at == node_id(number)).for_each(|(_, it)| it.abort());
     }
 
     /// A client for a node's API.
-    pub fn board(&self, number: u8) -> Client {
+    pub fn node(&self, number: u8) -> Client {
         Client::new(self.router(number))
     }
 
     /// A node's router.
     pub fn router(&self, number: u8) -> Router {
-        self.boards.lock().expect("a lock")[&number].clone()
+        self.nodes.lock().expect("a lock")[&number].clone()
     }
 
     /// A node's control context.
@@ -441,8 +441,8 @@ pub fn web() -> Value {
 }
 
 /// Creates a service.
-pub async fn create(board: &Client, spec: &Value) -> ServiceId {
-    let answer = board.post("/services/create", spec).await;
+pub async fn create(node: &Client, spec: &Value) -> ServiceId {
+    let answer = node.post("/services/create", spec).await;
     assert_eq!(answer.status, 201, "{}", String::from_utf8_lossy(&answer.body));
     answer.json()["ID"].as_str().expect("an id").parse().expect("an id")
 }

@@ -72,8 +72,8 @@ pub(crate) async fn pass_on(request: Request, mut answer: Response<Incoming>) ->
     let content_type = answer.headers().get(header::CONTENT_TYPE);
     let shape = Shape::of(content_type.is_some_and(|it| it == Shape::Raw.content_type()));
     match hyper::upgrade::on(&mut answer).await {
-        Ok(board) => {
-            let mut response = hijack(request, shape, |line| join(line, TokioIo::new(board)));
+        Ok(node) => {
+            let mut response = hijack(request, shape, |line| join(line, TokioIo::new(node)));
             for name in AGREED {
                 if let Some(value) = answer.headers().get(&name) {
                     response.headers_mut().insert(name, value.clone());

@@ -92,18 +92,18 @@ async fn targets(
     let port = port.unwrap_or(PORT);
     let prefix = prefix.map_or("", |Extension(Prefix(prefix))| prefix);
     let map = control.node.network_map();
-    let boards = map.boards.iter().filter_map(|(node, board)| {
-        let address = std::net::SocketAddr::new(board.addresses.first()?.ip(), port);
+    let nodes = map.nodes.iter().filter_map(|(node, mapped)| {
+        let address = std::net::SocketAddr::new(mapped.addresses.first()?.ip(), port);
         Some(json!({
             "targets": [address.to_string()],
             "labels": {
-                "instance": board.hostname,
+                "instance": mapped.hostname,
                 "__metrics_path__": format!("{prefix}/metrics"),
                 "__meta_bramble_node_id": node.to_string(),
             },
         }))
     });
-    Json(boards.collect())
+    Json(nodes.collect())
 }
 
 #[cfg(test)]

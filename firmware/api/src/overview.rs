@@ -40,7 +40,7 @@ const LIVE_AT_LEAST: Duration = Duration::from_secs(1);
 
 pub(crate) fn routes() -> Routes {
     Routes::on(Target::Local)
-        .read("/bramble/board", get(board))
+        .read("/bramble/board", get(node))
         .and_on(Target::Leader)
         .read("/bramble/cluster", get(cluster))
         .read("/bramble/events", get(events))
@@ -49,7 +49,7 @@ pub(crate) fn routes() -> Routes {
 }
 
 /// `GET /bramble/board`: this node and its local view of the cluster.
-async fn board(State(control): State<Arc<Control>>) -> Json<NodeReport> {
+async fn node(State(control): State<Arc<Control>>) -> Json<NodeReport> {
     let (running, paused, stopped) = containers::count(&control);
     let containers = running + paused + stopped;
     let facts = control.node.facts();

@@ -60,7 +60,7 @@ async fn credentials(
     client: Option<Extension<Client>>,
     JsonBody(registry): JsonBody<String>,
 ) -> Result<Json<Option<Credentials>>, ApiError> {
-    if !matches!(client, Some(Extension(Client::Board(_)))) {
+    if !matches!(client, Some(Extension(Client::Node(_)))) {
         let message = "only nodes can read registry credentials".to_owned();
         return Err(ControlError::Refused { status: StatusCode::FORBIDDEN, message }.into());
     }

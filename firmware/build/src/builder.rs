@@ -311,8 +311,8 @@ impl Building {
         let draft = self.image(name).await?;
         let found = platform_of(&draft)?;
         if found != *platform {
-            let (image, board) = (shown(&found), shown(platform));
-            return Err(BuildError::Platform { what: format!("image {name}"), image, board });
+            let (image, host) = (shown(&found), shown(platform));
+            return Err(BuildError::Platform { what: format!("image {name}"), image, host });
         }
         Ok(draft)
     }

@@ -102,13 +102,13 @@ impl Building {
 
     /// Checks that this node can run the draft's binaries.
     pub(crate) fn check_platform(&self, draft: &Draft) -> Result<(), BuildError> {
-        let (image, board) = (platform_of(draft)?, native_platform());
-        let is_older = image.architecture == "arm" && board.architecture == "arm64";
-        if image == board || is_older {
+        let (image, host) = (platform_of(draft)?, native_platform());
+        let is_older = image.architecture == "arm" && host.architecture == "arm64";
+        if image == host || is_older {
             return Ok(());
         }
-        let (image, board) = (shown(&image), shown(&board));
-        Err(BuildError::Platform { what: "the image used by RUN".to_owned(), image, board })
+        let (image, host) = (shown(&image), shown(&host));
+        Err(BuildError::Platform { what: "the image used by RUN".to_owned(), image, host })
     }
 }
 

@@ -74,7 +74,7 @@ impl Command {
         let spec = EffectiveSpec::new(spec, &resources, Some(log));
         let network = match network {
             RunNetwork::Default => "default",
-            RunNetwork::Board => "host",
+            RunNetwork::Host => "host",
             RunNetwork::Nothing => "none",
         };
         let network = engine.lend_network(id, network).await?;

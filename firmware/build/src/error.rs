@@ -44,7 +44,7 @@ pub enum BuildError {
     NoImage(String),
     /// An image is for another architecture.
     #[error(
-        "{what} is built for {image}, but this node is {board}: Bramble does not support emulation"
+        "{what} is built for {image}, but this node is {host}: Bramble does not support emulation"
     )]
     Platform {
         /// A description of the image.
@@ -52,7 +52,7 @@ pub enum BuildError {
         /// The image's platform.
         image: String,
         /// The node's platform.
-        board: String,
+        host: String,
     },
     /// A command failed.
     #[error("The command '{command}' returned a non-zero code: {code}")]

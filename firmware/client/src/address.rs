@@ -37,7 +37,7 @@ pub(crate) enum Address {
     /// A local Unix socket.
     Socket(PathBuf),
     /// TLS with a client certificate.
-    Board {
+    Node {
         /// The node's hostname or address.
         host: String,
         /// The TCP port.
@@ -53,13 +53,13 @@ impl Address {
     pub(crate) fn parse(host: Option<&str>, certificates: Option<&Path>) -> Result<Self> {
         let host = host.filter(|host| !host.is_empty()).unwrap_or(DEFAULT_SOCKET);
         let bare = (!host.contains('/')).then_some(host);
-        if let Some(board) = host.strip_prefix("tcp://").or(bare) {
-            let (host, port) = split(board.trim_end_matches('/'))
+        if let Some(node) = host.strip_prefix("tcp://").or(bare) {
+            let (host, port) = split(node.trim_end_matches('/'))
                 .with_context(|| format!("invalid host `{host}`: expected tcp://HOST:{PORT}"))?;
             let usual = || std::env::home_dir().map(|home| home.join(".docker"));
             let directory = certificates.map(Path::to_owned).or_else(usual).unwrap_or_default();
             let config = Arc::new(read_certificates(&directory)?);
-            return Ok(Self::Board { host, port, config });
+            return Ok(Self::Node { host, port, config });
         }
         match host.strip_prefix("unix://") {
             Some(path) => Ok(Self::Socket(path.into())),
@@ -80,7 +80,7 @@ impl Address {
             Self::Socket(_) => {
                 bail!("{self} is not supported on this platform: use --host tcp://HOST:{PORT}")
             }
-            Self::Board { host, port, config } => {
+            Self::Node { host, port, config } => {
                 let failed = || format!("cannot connect to the node at {self}");
                 let name = ServerName::try_from(host.clone()).with_context(failed)?;
                 let open = async {
@@ -110,17 +110,17 @@ impl fmt::Display for Address {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Socket(path) => write!(formatter, "unix://{}", path.display()),
-            Self::Board { host, port, .. } => write!(formatter, "tcp://{host}:{port}"),
+            Self::Node { host, port, .. } => write!(formatter, "tcp://{host}:{port}"),
         }
     }
 }
 
 /// Splits `host:port`, `host` or `[address]:port` into host and port.
-fn split(board: &str) -> Option<(String, u16)> {
-    let (host, port) = match board.rsplit_once(':') {
+fn split(node: &str) -> Option<(String, u16)> {
+    let (host, port) = match node.rsplit_once(':') {
         // The colons of an IPv6 address are inside brackets.
         Some((host, port)) if !port.ends_with(']') => (host, port.parse().ok()?),
-        _ => (board, PORT),
+        _ => (node, PORT),
     };
     let host = host.trim_matches(['[', ']']);
     (!host.is_empty()).then(|| (host.to_owned(), port))
@@ -183,11 +183,11 @@ mod tests {
 
     #[test]
     fn the_port_defaults_to_dockers() {
-        let board = |host: &str, port| Some((host.to_owned(), port));
-        assert_eq!(split("bramble.local"), board("bramble.local", 2376));
-        assert_eq!(split("10.0.0.1:99"), board("10.0.0.1", 99));
-        assert_eq!(split("[fd00::1]"), board("fd00::1", 2376));
-        assert_eq!(split("[fd00::1]:99"), board("fd00::1", 99));
+        let node = |host: &str, port| Some((host.to_owned(), port));
+        assert_eq!(split("bramble.local"), node("bramble.local", 2376));
+        assert_eq!(split("10.0.0.1:99"), node("10.0.0.1", 99));
+        assert_eq!(split("[fd00::1]"), node("fd00::1", 2376));
+        assert_eq!(split("[fd00::1]:99"), node("fd00::1", 99));
         assert_eq!((split(""), split("pi:"), split(":99")), (None, None, None));
     }
 

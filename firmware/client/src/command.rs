@@ -3,7 +3,7 @@
 mod app;
 mod app_choices;
 mod archive;
-mod board;
+mod hardware;
 #[cfg(target_os = "linux")]
 mod card;
 mod certificates;
@@ -256,7 +256,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Problems(format) => problems::show(&client, &format).await,
             Command::Why(verb) => verb.run(&client).await,
             Command::Rehearse(verb) => verb.run(&client).await,
-            Command::Hardware(format) => board::show(&client, &format).await,
+            Command::Hardware(format) => hardware::show(&client, &format).await,
             Command::Doctor(verb) => verb.run(&client).await,
             Command::Card(verb) => verb.run(),
             Command::Flash(verb) => verb.run(),

@@ -53,7 +53,7 @@ pub struct ClusterSpec {
     /// Docker-specific settings, by their path in the swarm object. Bramble only echoes them back.
     pub docker_settings: Labels,
     /// The cluster key for discovery and joining, if it has replaced the one on the SD cards.
-    pub key: Option<BoardKey>,
+    pub key: Option<SharedClusterKey>,
     /// Whether service and OS updates are on hold. Running tasks continue, and a replacement task
     /// uses its service's current spec.
     pub holds_updates: bool,
@@ -114,9 +114,9 @@ pub struct FormerAuthority {
 
 /// The cluster key, shared by all nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BoardKey(pub [u8; 32]);
+pub struct SharedClusterKey(pub [u8; 32]);
 
-impl fmt::Debug for BoardKey {
+impl fmt::Debug for SharedClusterKey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("BoardKey(..)")
     }

@@ -42,7 +42,8 @@ const EVERYWHERE: &[&str] = &[
 
 /// A device that this node has and others may not have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct BoardDevice {
+#[serde(rename = "BoardDevice")]
+pub struct NodeDevice {
     /// Its path on this node, `/dev/ttyUSB0`.
     pub path: String,
     /// Its stable aliases: `/dev/serial/by-id/…`.
@@ -90,7 +91,7 @@ pub enum DeviceSource {
 )]
 pub struct ParseDeviceError(String);
 
-impl BoardDevice {
+impl NodeDevice {
     /// Whether every node has a device at this path.
     pub fn is_everywhere(path: &str) -> bool {
         let name = path.strip_prefix("/dev/").unwrap_or_default();
@@ -110,10 +111,10 @@ impl UsbDevice {
 
 impl DeviceSource {
     /// The path of the matching device among a node's devices, if any.
-    pub fn find<'a>(&'a self, devices: &'a [BoardDevice]) -> Option<&'a str> {
+    pub fn find<'a>(&'a self, devices: &'a [NodeDevice]) -> Option<&'a str> {
         match self {
             Self::Path(path) => {
-                let is_it = |device: &&BoardDevice| {
+                let is_it = |device: &&NodeDevice| {
                     let is_below = |whole: &str| {
                         whole.strip_prefix(path.as_str()).is_some_and(|rest| {
                             rest.is_empty() || rest.starts_with('/') || path.ends_with('/')
@@ -126,14 +127,14 @@ impl DeviceSource {
                     let is_name = device.names.iter().any(|name| name == path);
                     if is_name { device.path.as_str() } else { path.as_str() }
                 });
-                known.or_else(|| BoardDevice::is_everywhere(path).then_some(path.as_str()))
+                known.or_else(|| NodeDevice::is_everywhere(path).then_some(path.as_str()))
             }
             Self::Usb(wanted) => {
-                let is_it = |device: &&BoardDevice| {
+                let is_it = |device: &&NodeDevice| {
                     device.usb.as_ref().is_some_and(|usb| wanted.is_met_by(usb))
                 };
                 // Prefer the class device to the raw bus device that every USB device also has.
-                let is_bus = |device: &&BoardDevice| device.path.starts_with("/dev/bus/");
+                let is_bus = |device: &&NodeDevice| device.path.starts_with("/dev/bus/");
                 let found = devices.iter().filter(is_it);
                 found.min_by_key(|device| (is_bus(device), &device.path)).map(|it| it.path.as_str())
             }
@@ -141,7 +142,7 @@ impl DeviceSource {
     }
 
     /// Whether it is available on a node with these devices.
-    pub fn is_at(&self, devices: &[BoardDevice]) -> bool {
+    pub fn is_at(&self, devices: &[NodeDevice]) -> bool {
         self.find(devices).is_some()
     }
 }
@@ -212,10 +213,10 @@ mod tests {
         text.parse()
     }
 
-    fn stick(path: &str, serial: &str) -> BoardDevice {
+    fn stick(path: &str, serial: &str) -> NodeDevice {
         let usb = UsbDevice { vendor: 0x10c4, product: 0xea60, serial: serial.to_owned() };
         let names = vec![format!("/dev/serial/by-id/usb-Silicon:Labs_{serial}-if00-port0")];
-        BoardDevice { path: path.to_owned(), names, usb: Some(usb) }
+        NodeDevice { path: path.to_owned(), names, usb: Some(usb) }
     }
 
     #[test]
@@ -252,7 +253,7 @@ mod tests {
 
     #[test]
     fn a_usb_device_is_found_by_id_at_any_path() {
-        let bus = BoardDevice { path: "/dev/bus/usb/001/004".to_owned(), ..stick("", "7") };
+        let bus = NodeDevice { path: "/dev/bus/usb/001/004".to_owned(), ..stick("", "7") };
         let devices = [bus, stick("/dev/ttyUSB1", "7"), stick("/dev/ttyUSB0", "8")];
         let find = |text: &str| {
             let source: DeviceSource = text.parse().expect("a device");
@@ -279,11 +280,11 @@ mod tests {
             "/dev/loop12",
             "/dev/vcsa1",
         ] {
-            assert!(BoardDevice::is_everywhere(path), "{path}");
+            assert!(NodeDevice::is_everywhere(path), "{path}");
         }
         for path in ["/dev/ttyUSB0", "/dev/ttyAMA0", "/dev/gpiomem", "/dev/video0", "/dev", "null"]
         {
-            assert!(!BoardDevice::is_everywhere(path), "{path}");
+            assert!(!NodeDevice::is_everywhere(path), "{path}");
         }
     }
 }

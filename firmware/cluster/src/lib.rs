@@ -124,14 +124,14 @@ pub use cause::chain;
 pub use changes::{Change, Changes};
 pub use clock_steps::ClockSteps;
 pub use cluster::{
-    BoardKey, CertificateAuthority, Cluster, ClusterSpec, FormerAuthority, JoinSecrets, UnlockKey,
+    SharedClusterKey, CertificateAuthority, Cluster, ClusterSpec, FormerAuthority, JoinSecrets, UnlockKey,
 };
 pub use cold_start::{ColdStartRecord, SavedTask};
 pub use command::{Command, Entry, NewTask, NodeAdmission};
 pub use counted::counted;
 pub use delta::Delta;
 pub use devices::{
-    BoardDevice, DEVICES_LABEL, DeviceSource, DeviceUse, ParseDeviceError, UsbDevice,
+    NodeDevice, DEVICES_LABEL, DeviceSource, DeviceUse, ParseDeviceError, UsbDevice,
 };
 pub use digest::{Digest, ParseDigestError};
 pub use disk::{DISKS_LABEL, DiskCommand, DiskSpec, DiskSpecs};
@@ -154,7 +154,7 @@ pub use network::{
     Address, ENCRYPTED_OPTION, INGRESS, Network, NetworkDriver, NetworkSpec, SubnetSpec,
 };
 pub use network_map::{
-    MappedAuthority, MappedBoard, MappedEndpoint, MappedAttachedContainer, MappedNetwork, MappedTask,
+    MappedAuthority, MappedNode, MappedEndpoint, MappedAttachedContainer, MappedNetwork, MappedTask,
     NetworkMap, NetworkMapChange,
 };
 pub use node::{

@@ -13,7 +13,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ClientCredential, CredentialId, ClientCredentials, Address, Attachment, BoardKey, ContainerId, Delta, Digest,
+    ClientCredential, CredentialId, ClientCredentials, Address, Attachment, SharedClusterKey, ContainerId, Delta, Digest,
     Generation, NetworkDriver, NetworkId, NodeId, PortConfig, ServiceId, Slot, Subnet, TaskId,
     TunnelKey, Volume, VolumeId, VolumeSurvey,
 };
@@ -24,7 +24,8 @@ pub struct NetworkMap {
     /// The generation. A node rejects older maps.
     pub generation: Generation,
     /// The nodes.
-    pub boards: BTreeMap<NodeId, MappedBoard>,
+    #[serde(rename = "boards")]
+    pub nodes: BTreeMap<NodeId, MappedNode>,
     /// The service names.
     pub services: BTreeMap<ServiceId, String>,
     /// The running tasks.
@@ -50,7 +51,7 @@ pub struct NetworkMap {
     /// whatever its certificate.
     pub members: BTreeMap<NodeId, Digest>,
     /// See [`crate::ClusterSpec::key`].
-    pub key: Option<BoardKey>,
+    pub key: Option<SharedClusterKey>,
     /// The volumes of all nodes.
     pub volumes: BTreeMap<VolumeId, Arc<Volume>>,
     /// The current survey of volumes; `None` while some node does not support them.
@@ -65,7 +66,8 @@ pub struct NetworkMap {
 
 /// A node's names and addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MappedBoard {
+#[serde(rename = "MappedBoard")]
+pub struct MappedNode {
     /// Its host name.
     pub hostname: String,
     /// Its peer addresses, in order of preference.
@@ -82,7 +84,7 @@ pub struct MappedBoard {
     pub former_names: Vec<String>,
 }
 
-impl MappedBoard {
+impl MappedNode {
     /// See [`crate::Node::names`].
     pub fn names(&self) -> impl Iterator<Item = &str> {
         [&self.hostname].into_iter().chain(&self.former_names).map(String::as_str)
@@ -171,7 +173,8 @@ pub struct NetworkMapChange {
     /// The resulting generation.
     pub to: Generation,
     /// Node changes.
-    pub boards: Delta<NodeId, MappedBoard>,
+    #[serde(rename = "boards")]
+    pub nodes: Delta<NodeId, MappedNode>,
     /// Service changes.
     pub services: Delta<ServiceId, String>,
     /// Task changes.
@@ -196,7 +199,7 @@ pub struct NetworkMapChange {
     /// Membership changes.
     pub members: Delta<NodeId, Digest>,
     /// The new cluster key; `None` if unchanged.
-    pub key: Option<BoardKey>,
+    pub key: Option<SharedClusterKey>,
     /// Volume changes.
     pub volumes: Delta<VolumeId, Arc<Volume>>,
     /// The new survey; `None` if it is unchanged.
@@ -224,7 +227,7 @@ impl NetworkMap {
         NetworkMapChange {
             from,
             to: self.generation,
-            boards: Delta::between(&before.boards, &self.boards),
+            nodes: Delta::between(&before.nodes, &self.nodes),
             services: Delta::between(&before.services, &self.services),
             tasks: Delta::between(&before.tasks, &self.tasks),
             credentials: Delta::between(&before.credentials, &self.credentials),
@@ -254,7 +257,7 @@ impl NetworkMap {
             Some(_) => return None,
         };
         map.generation = change.to;
-        change.boards.apply(&mut map.boards);
+        change.nodes.apply(&mut map.nodes);
         change.services.apply(&mut map.services);
         change.tasks.apply(&mut map.tasks);
         change.credentials.apply(&mut map.credentials);

@@ -8,7 +8,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BoardDevice, Digest, NodeId, Subnet, Timestamp, Version,
+    NodeDevice, Digest, NodeId, Subnet, Timestamp, Version,
     format::{Unknown, Used, SchemaCapabilities},
 };
 
@@ -176,7 +176,7 @@ pub struct NodeDescription {
     /// Its WireGuard public key; `None` if its kernel lacks WireGuard.
     pub tunnel_key: Option<TunnelKey>,
     /// Its devices, excluding those that every node has.
-    pub devices: Vec<BoardDevice>,
+    pub devices: Vec<NodeDevice>,
     /// The SHA-256 of its issuing CA's certificate; `None` if the CA was never rotated.
     pub authority: Option<Digest>,
     /// Whether it is a witness, which votes and does nothing else. This never changes.

@@ -12,7 +12,7 @@ pub const REGISTRY_PORT_ALWAYS: u16 = 7500;
 /// The canonical prefix of its image names.
 const OWN: &str = "localhost:5000";
 /// Host names that are valid for any node.
-const EVERY_BOARD: [&str; 3] = ["localhost", "127.0.0.1", "bramble.local"];
+const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "bramble.local"];
 
 impl ImageName {
     /// The name of an image with this path and tag in the built-in registry.
@@ -51,9 +51,9 @@ impl NetworkMap {
         let is_taken = ports.any(|port| port.published == REGISTRY_PORT);
         own_name(name, is_taken, |host| {
             self.floating_ip.is_some_and(|shared| is_address(host, shared))
-                || self.boards.values().any(|board| {
-                    board.names().any(|name| is_hostname(host, name))
-                        || board.addresses.iter().any(|it| is_address(host, it.ip()))
+                || self.nodes.values().any(|node| {
+                    node.names().any(|name| is_hostname(host, name))
+                        || node.addresses.iter().any(|it| is_address(host, it.ip()))
                 })
         })
     }
@@ -63,7 +63,7 @@ impl NetworkMap {
 fn own_name(
     name: &ImageName,
     is_taken: bool,
-    is_board: impl Fn(&str) -> bool,
+    is_node: impl Fn(&str) -> bool,
 ) -> Option<ImageName> {
     let (registry, path) = name.repository().split_once('/')?;
     let (host, port) = registry.rsplit_once(':')?;
@@ -72,7 +72,7 @@ fn own_name(
         port => port == REGISTRY_PORT_ALWAYS,
     };
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    if !is_ours || !(EVERY_BOARD.contains(&host) || is_board(host)) {
+    if !is_ours || !(LOCAL_NAMES.contains(&host) || is_node(host)) {
         return None;
     }
     let digest = name.digest().map(|digest| format!("@{digest}")).unwrap_or_default();
@@ -94,11 +94,11 @@ mod tests {
 
     use super::*;
     use crate::{
-        MappedBoard, MappedEndpoint, NodeId, PortConfig, PortProtocol, PublishMode, ServiceId,
+        MappedNode, MappedEndpoint, NodeId, PortConfig, PortProtocol, PublishMode, ServiceId,
     };
 
     fn map() -> NetworkMap {
-        let board = MappedBoard {
+        let node = MappedNode {
             hostname: "pi-1".to_owned(),
             addresses: vec!["192.168.1.10:7420".parse().unwrap()],
             is_ready: true,
@@ -108,7 +108,7 @@ mod tests {
             tunnel_key: None,
         };
         NetworkMap {
-            boards: BTreeMap::from([(NodeId::from_random(1), board)]),
+            nodes: BTreeMap::from([(NodeId::from_random(1), node)]),
             floating_ip: Some(IpAddr::from([192, 168, 1, 50])),
             ..NetworkMap::default()
         }

@@ -39,7 +39,7 @@ pub enum ContainerNetwork {
     /// Its own namespace, with an address on each attached network.
     Own,
     /// The host's namespace.
-    Board,
+    Host,
     /// No network of its own.
     Nothing,
 }
@@ -50,7 +50,7 @@ impl TaskSpec {
         let names = |name: &str| self.networks.iter().any(|network| network.target == name);
         match (names("host"), names("none")) {
             _ if !self.network_of.is_empty() => ContainerNetwork::Nothing,
-            (true, _) => ContainerNetwork::Board,
+            (true, _) => ContainerNetwork::Host,
             (false, true) => ContainerNetwork::Nothing,
             (false, false) => ContainerNetwork::Own,
         }

@@ -12,7 +12,7 @@ use bramble_cluster::ContainerId;
 use crate::{
     ContainerFile, ContainerRequest, Layout, Owner, SpecError, VolumeError, in_root,
     protocol::{Order, OrderV1},
-    spec::{self, Written, board_resolv_conf},
+    spec::{self, Written, host_resolv_conf},
     unwritable, volumes,
 };
 
@@ -91,7 +91,7 @@ fn write(
     directory.recursive(true).mode(0o700);
     directory.create(bundle).map_err(fail(bundle.to_owned()))?;
     let order = postcard::to_stdvec(&Order::V1(written.order.clone())).unwrap_or_default();
-    let resolv_conf = written.files.resolv_conf.clone().unwrap_or_else(board_resolv_conf);
+    let resolv_conf = written.files.resolv_conf.clone().unwrap_or_else(host_resolv_conf);
     let config = serde_json::to_vec(&written.config).map_err(io::Error::from);
     let config = config.map_err(fail(layout.config(id)))?;
     let unfinished = layout.order(id).with_extension(UNFINISHED);

@@ -46,7 +46,7 @@
 //! - Paths inside an image or a container are only ever resolved with `RESOLVE_IN_ROOT`.
 //! - A new supervisor cleans up after a killed one before it serves requests.
 
-mod board_paths;
+mod host_paths;
 mod bundle;
 mod cgroups;
 mod health_status;
@@ -79,7 +79,7 @@ mod volume_probe;
 mod volume_store;
 mod volumes;
 
-pub use board_paths::{create_host_path, host_path};
+pub use host_paths::{create_host_path, host_path};
 pub use bundle::CreateError;
 pub use cgroups::{enter_delegated_cgroup, has_memory_controller};
 pub use health_status::{HealthStatus, HealthStatuses, Health, Probe};

@@ -12,7 +12,7 @@ use rustix::fs::{major, minor};
 
 use crate::{
     DiskPath, Layout,
-    board_paths::host_path,
+    host_paths::host_path,
     mount_table::MountTable,
     volumes::disk::{self, Location},
 };

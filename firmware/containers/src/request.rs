@@ -101,7 +101,7 @@ pub enum Namespace {
     #[default]
     Own,
     /// The host's namespace.
-    Board,
+    Host,
     /// The namespace of the process with this PID.
     Of(u32),
 }
@@ -128,7 +128,8 @@ pub enum Owner {
     /// A task of the cluster.
     Task(TaskId),
     /// A standalone container, created on this node by a user or by Bramble itself.
-    Board,
+    #[serde(rename = "Board")]
+    Standalone,
     /// A build step. It does not outlive the build.
     Build,
 }
@@ -138,7 +139,7 @@ impl Owner {
     pub const fn task(self) -> Option<TaskId> {
         match self {
             Self::Task(task) => Some(task),
-            Self::Board | Self::Build => None,
+            Self::Standalone | Self::Build => None,
         }
     }
 }
@@ -148,7 +149,7 @@ impl Owner {
 pub enum NetworkMode {
     /// The host's network.
     #[default]
-    Board,
+    Host,
     /// A private network namespace.
     Own(OwnNetwork),
 }

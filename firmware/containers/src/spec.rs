@@ -24,7 +24,7 @@ pub use self::{
     user::{file_owner, identity},
 };
 pub(crate) use self::{
-    names::{HostFiles, board_resolv_conf},
+    names::{HostFiles, host_resolv_conf},
     process::write_exec,
 };
 use crate::{

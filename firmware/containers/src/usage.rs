@@ -35,7 +35,7 @@ pub struct Usage {
     /// The CPU time per CPU, if available.
     pub cpu_by_processor: Vec<Duration>,
     /// The total time of all the node's CPUs, including idle time.
-    pub board_cpu: Duration,
+    pub host_cpu: Duration,
     /// The number of CPUs on the node.
     pub processors: usize,
     /// The number of elapsed CPU quota periods.
@@ -101,7 +101,7 @@ pub(crate) fn look(layout: &Layout, id: ContainerId, pid: u32) -> Usage {
     let directories = Hierarchies::find().map(|all| all.directories(&cgroup)).unwrap_or_default();
     let mut usage = Files(directories).usage(cgroups::is_unified());
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
-    (usage.board_cpu, usage.processors) = board_cpu(&stat);
+    (usage.host_cpu, usage.processors) = host_cpu(&stat);
     let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let all = values(&memory.replace(':', "")).get("MemTotal").map_or(u64::MAX, |kib| kib * 1_024);
     usage.memory_limit_bytes = usage.memory_limit_bytes.min(all);
@@ -220,7 +220,7 @@ fn values(text: &str) -> BTreeMap<String, u64> {
 }
 
 /// The total CPU time and the number of CPUs, from `/proc/stat`.
-fn board_cpu(stat: &str) -> (Duration, usize) {
+fn host_cpu(stat: &str) -> (Duration, usize) {
     let mut lines = stat.lines().filter(|line| line.starts_with("cpu"));
     let all = lines.next().unwrap_or_default();
     // Guest time comes after these fields and is already included in them.
@@ -367,14 +367,14 @@ mod tests {
             usage(&[("cpu.stat", "usage_usec"), ("io.stat", "8 rbytes\nx:y z=1")], true),
             empty
         );
-        assert_eq!(board_cpu(""), (Duration::ZERO, 0));
+        assert_eq!(host_cpu(""), (Duration::ZERO, 0));
         assert!(interfaces("eth0: 1 2 3\nInter-| Receive\n").is_empty());
     }
 
     #[test]
     fn the_node_and_its_interfaces_are_read() {
         let stat = "cpu  100 0 100 800 0 0 0 0 50 0\ncpu0 50 0 50 400 0 0 0\ncpu1 50 0 50 400 0 0 0\nintr 1\n";
-        assert_eq!(board_cpu(stat), (Duration::from_secs(10), 2));
+        assert_eq!(host_cpu(stat), (Duration::from_secs(10), 2));
         let text = "Inter-|   Receive\n face |bytes packets\n    lo: 1 1 0 0 0 0 0 0 1 1 0 0 0 0 0 0\n  eth0: 10 2 3 4 0 0 0 0 50 6 7 8 0 0 0 0\n";
         assert_eq!(
             interfaces(text),

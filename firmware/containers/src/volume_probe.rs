@@ -9,7 +9,7 @@ use bramble_durable::if_exists;
 
 use crate::{
     DiskPath, Layout,
-    board_paths::host_path,
+    host_paths::host_path,
     mount_table::MountTable,
     volumes::{self, About, VolumeIdentity},
 };

@@ -26,7 +26,7 @@ pub async fn of_cluster<T>(
     let map = control.node.network_map();
     let mut all = Vec::new();
     for (node, mut metrics) in others.into_iter().chain([(control.cluster.node, own)]) {
-        let hostname = map.boards.get(&node).map(|it| it.hostname.clone());
+        let hostname = map.nodes.get(&node).map(|it| it.hostname.clone());
         let hostname = hostname.unwrap_or_else(|| control.node.facts().description.hostname);
         for sample in metrics.iter_mut().flat_map(|metric| &mut metric.samples) {
             sample.labels.insert(0, ("instance".to_owned(), hostname.clone()));

@@ -51,7 +51,7 @@ pub fn find_node(control: &Control, name: &str) -> Result<NodeId, ControlError> 
     let map = control.node.network_map();
     // A replaced SD card leaves a node of the same name that is down.
     let by_hostname = || {
-        let named = map.boards.iter().filter(|(_, node)| node.hostname == name);
+        let named = map.nodes.iter().filter(|(_, node)| node.hostname == name);
         named.max_by_key(|(_, node)| node.is_ready).map(|(id, _)| *id)
     };
     let own =
@@ -62,7 +62,7 @@ pub fn find_node(control: &Control, name: &str) -> Result<NodeId, ControlError> 
     if lookup::node(&control.cluster.state(), name).is_ok_and(|it| it.description.is_witness) {
         return Err(witness(name));
     }
-    let mut nodes: BTreeSet<_> = map.boards.keys().copied().chain([control.cluster.node]).collect();
+    let mut nodes: BTreeSet<_> = map.nodes.keys().copied().chain([control.cluster.node]).collect();
     nodes.retain(|node| name.len() >= ID_PREFIX_MIN && lookup::begins(node, name));
     lookup::only("node", name, nodes.into_iter().collect())
 }
@@ -70,7 +70,7 @@ pub fn find_node(control: &Control, name: &str) -> Result<NodeId, ControlError> 
 /// The other nodes that are ready.
 pub fn others(control: &Control) -> Vec<NodeId> {
     let map = control.node.network_map();
-    let ready = map.boards.iter().filter(|(_, node)| node.is_ready).map(|(id, _)| *id);
+    let ready = map.nodes.iter().filter(|(_, node)| node.is_ready).map(|(id, _)| *id);
     ready.filter(|id| *id != control.cluster.node).collect()
 }
 
@@ -111,7 +111,7 @@ pub async fn send(
     let down = async {
         loop {
             tokio::time::sleep(LIVENESS_INTERVAL).await;
-            if !control.node.network_map().boards.get(&node).is_some_and(|node| node.is_ready) {
+            if !control.node.network_map().nodes.get(&node).is_some_and(|node| node.is_ready) {
                 return;
             }
         }

@@ -14,7 +14,7 @@ use bramble_api_types::{
     InvalidField,
     swarm::{Swarm, SwarmSpec},
 };
-use bramble_cluster::{BoardKey, ClusterSpec, ClusterState, Command, JoinSecrets, Version};
+use bramble_cluster::{SharedClusterKey, ClusterSpec, ClusterState, Command, JoinSecrets, Version};
 
 use crate::{Control, ControlError, leader, peer::Call, random::random};
 
@@ -105,7 +105,7 @@ pub async fn rotate_keys(control: &Control, next_key: &str) -> Result<(), Contro
     authority::replace(control).await?;
     let state = control.cluster.state();
     let cluster = state.cluster().ok_or(ControlError::Discovering)?;
-    let spec = ClusterSpec { key: Some(BoardKey(key)), ..cluster.spec.clone() };
+    let spec = ClusterSpec { key: Some(SharedClusterKey(key)), ..cluster.spec.clone() };
     control.cluster.change(Command::UpdateCluster { version: cluster.version, spec }).await?;
     let secrets = JoinSecrets { worker: random()?, manager: random()? };
     control.cluster.change(Command::RotateJoinSecrets { secrets }).await?;

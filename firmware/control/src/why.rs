@@ -61,7 +61,7 @@ pub async fn explain(control: &Control, name: &str) -> Result<Why, ControlError>
         ),
         Named::Node(it) => (
             vec![Subject::Node(it.id)],
-            of_object("board", it.id.to_string(), why::why_board(&state, now, it)),
+            of_object("board", it.id.to_string(), why::why_node(&state, now, it)),
         ),
     };
     why.facts.extend(permissions::facts(control, &state, &subjects).boxed().await);

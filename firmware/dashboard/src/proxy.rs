@@ -153,7 +153,7 @@ impl Dashboard {
             return Ok((credential.id, Scope::Metrics));
         }
         // A node that has just started knows no tokens, and a 401 would sign the browser out.
-        if map.boards.is_empty() {
+        if map.nodes.is_empty() {
             let message = "this node is not connected to a cluster yet";
             return Err(ControlError::Unavailable(message.to_owned()));
         }

@@ -57,11 +57,11 @@ impl Answer {
 const SHUT_OUT: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
 impl Visit {
-    async fn begin(world: &World, board: u8) -> Self {
-        Self::with_api(world, board, world.router(board)).await
+    async fn begin(world: &World, node: u8) -> Self {
+        Self::with_api(world, node, world.router(node)).await
     }
 
-    async fn with_api(world: &World, board: u8, api: axum::Router) -> Self {
+    async fn with_api(world: &World, node: u8, api: axum::Router) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let certificate = DashboardCertificate::kept_in(&directory.path().join("page"), "pi-1");
         let certificate = certificate.expect("a certificate");
@@ -76,7 +76,7 @@ impl Visit {
         let address = listener.local_addr().expect("an address");
         world.control(1).passwords.window.send_replace(ClaimWindow::Joined);
         let router =
-            router(world.control(board), api, certificate.fingerprint(), 2_376, Arc::new(|_| true));
+            router(world.control(node), api, certificate.fingerprint(), 2_376, Arc::new(|_| true));
         let connections = Connections::default();
         let serving =
             serve_tls(listener, certificate.config(), connections, router, |ip| ip != SHUT_OUT);
@@ -227,7 +227,7 @@ async fn failed_logins_are_throttled_per_client() {
     assert_eq!(late.status, 429, "even with the correct password");
     assert!(late.text().contains("try again in 10 minutes"), "{}", late.text());
     assert_eq!(visit.get("/").await.status, 200);
-    assert_eq!(world.board(1).get("/services").await.status, 200);
+    assert_eq!(world.node(1).get("/services").await.status, 200);
 }
 
 #[tokio::test]

@@ -230,7 +230,7 @@ impl Engine {
         let id = Id::draw();
         if config.hostname.is_empty() {
             config.hostname = match host.network_mode.as_str() {
-                "host" => board_name(),
+                "host" => node_name(),
                 _ => id.short(),
             };
         }
@@ -392,7 +392,7 @@ fn new(
 }
 
 /// The node's hostname, which containers on the host network share.
-fn board_name() -> String {
+fn node_name() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     name.trim().to_owned()
 }

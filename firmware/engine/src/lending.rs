@@ -22,7 +22,7 @@ impl Engine {
         name: &str,
     ) -> Result<NetworkMode, EngineError> {
         match name {
-            "host" => return Ok(NetworkMode::Board),
+            "host" => return Ok(NetworkMode::Host),
             "none" => return Ok(self.networks().isolate(run).await?),
             _ => {}
         }

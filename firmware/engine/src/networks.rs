@@ -33,7 +33,7 @@ pub use self::{
     attached_containers::{Propose, Proposed},
     ports::PortError,
 };
-use self::{arrangement::Board, attached_containers::AttachedContainers, store::Store};
+use self::{arrangement::NodeNetworks, attached_containers::AttachedContainers, store::Store};
 pub(crate) use self::{
     arrangement::Joining,
     request::{InvalidNetworkRequest, NetworkRequest, places},
@@ -290,7 +290,7 @@ impl Networks {
 
     /// The address at which a container reaches the host and its published ports: the gateway of
     /// its last network, or loopback on the host network.
-    pub(crate) fn board(&self, run: ContainerId) -> IpAddr {
+    pub(crate) fn node(&self, run: ContainerId) -> IpAddr {
         let gateway = self.container(run).and_then(|container| {
             let network = container.own_networks.get(&container.places.last()?.network)?;
             network.gateways.first().copied()
@@ -399,8 +399,8 @@ impl Networks {
         let others: BTreeMap<_, _> =
             containers.iter().filter(|(run, _)| **run != container.run).collect();
         let networks = self.networks().clone();
-        let board = Board { node, map: &map, networks: &networks, others: &others, shared };
-        Ok(LinkedContainer { attached_container, ..board.arrange(container, before)? })
+        let arranger = NodeNetworks { node, map: &map, networks: &networks, others: &others, shared };
+        Ok(LinkedContainer { attached_container, ..arranger.arrange(container, before)? })
     }
 }
 

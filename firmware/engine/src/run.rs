@@ -125,7 +125,7 @@ impl Engine {
         // The container's own variables come last and take precedence.
         spec.config.env.splice(..0, self.linked(container));
         let workload = Workload {
-            gateway: self.networks().board(run),
+            gateway: self.networks().node(run),
             peers: self.peers(host)?,
             log: Some(self.supervisor().layout().lasting_log(&id.to_string())),
             log_source: LogSource {
@@ -134,7 +134,7 @@ impl Engine {
                 image_id: container.image_id.to_string(),
                 image_name: config.image.clone(),
             },
-            ..Workload::new(run, Owner::Board, spec, rootfs, network)
+            ..Workload::new(run, Owner::Standalone, spec, rootfs, network)
         };
         self.runtime().create(workload).await?;
         self.supervisor().start(run).await.map_err(|error| match error {
@@ -152,7 +152,7 @@ impl Engine {
         Ok(match container.host.network_mode.as_str() {
             _ if container.config.network_disabled => networks.isolate(run).await?,
             "none" => networks.isolate(run).await?,
-            "host" => NetworkMode::Board,
+            "host" => NetworkMode::Host,
             mode => match mode.strip_prefix("container:") {
                 Some(name) => self.network_of(name)?,
                 None => networks.join(joining(container)?).await?,
@@ -164,7 +164,7 @@ impl Engine {
     fn network_of(&self, name: &str) -> Result<NetworkMode, EngineError> {
         let other = self.running_other(name)?;
         if other.host.network_mode == "host" {
-            return Ok(NetworkMode::Board);
+            return Ok(NetworkMode::Host);
         }
         let namespace = format!("/proc/{}/ns/net", other.state.pid).into();
         let has = self.networks().container(other.state.run);

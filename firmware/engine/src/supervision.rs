@@ -9,7 +9,7 @@ use std::{
 
 use bramble_cluster::{ContainerId, chain};
 use bramble_containers::{ContainerExit, ContainerState, Health, now};
-use bramble_planner::restart::{EndedRun, restart_after, starts_with_board};
+use bramble_planner::restart::{EndedRun, restart_after, starts_with_node};
 use bramble_threads::JoinSet;
 use tokio::time::sleep;
 
@@ -94,7 +94,7 @@ impl Engine {
     /// Resumes after a daemon restart, or applies the restart policies after a reboot.
     async fn take_over(&self) {
         let mark = self.supervisor().layout().bundles().join(MARK);
-        let is_new_board = !mark.is_dir();
+        let is_new_node = !mark.is_dir();
         if let Err(error) = fs::create_dir_all(&mark) {
             tracing::warn!(%error, "failed to write the boot marker; the next daemon start will be treated as a \
                  reboot");
@@ -107,9 +107,9 @@ impl Engine {
             .collect();
         self.networks().take_over(|run| live.contains(&run)).await;
         for container in self.list() {
-            if is_new_board {
+            if is_new_node {
                 let engine = self.clone();
-                bramble_threads::spawn(async move { engine.begin_with_board(&container).await });
+                bramble_threads::spawn(async move { engine.begin_with_node(&container).await });
             } else if container.state.phase == Phase::Restarting {
                 self.restart_later(
                     container.id,
@@ -123,7 +123,7 @@ impl Engine {
     }
 
     /// Recovers a container after a reboot, when nothing is running.
-    async fn begin_with_board(&self, container: &Container) {
+    async fn begin_with_node(&self, container: &Container) {
         let id = container.id;
         let ran = matches!(container.state.phase, Phase::Running | Phase::Restarting);
         if container.host.auto_remove {
@@ -141,7 +141,7 @@ impl Engine {
                 ..EndedRun::default()
             };
             let was_started = container.state.phase != Phase::Created;
-            if !was_started || !starts_with_board(container.restart_rule(), &run, ran) {
+            if !was_started || !starts_with_node(container.restart_rule(), &run, ran) {
                 return Ok(());
             }
             // Allow other operations on the container while waiting for its networks.

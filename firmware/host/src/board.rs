@@ -27,7 +27,7 @@ impl Default for Sources {
 
 /// Standard Linux host information could not be read.
 #[derive(Debug, thiserror::Error)]
-pub enum ReadBoardError {
+pub enum ReadHostError {
     /// The file could not be read.
     #[error("cannot read {}", path.display())]
     Read {
@@ -56,7 +56,7 @@ pub fn description(
     hostname: Option<&str>,
     engine_version: &str,
     mut labels: Labels,
-) -> Result<NodeDescription, ReadBoardError> {
+) -> Result<NodeDescription, ReadHostError> {
     if let Some(model) = model(sources) {
         labels.entry(MODEL_LABEL.to_owned()).or_insert(model);
     }
@@ -82,22 +82,22 @@ pub fn description(
 }
 
 /// The kernel's host name.
-pub fn hostname(sources: &Sources) -> Result<String, ReadBoardError> {
+pub fn hostname(sources: &Sources) -> Result<String, ReadHostError> {
     Ok(read(&sources.proc.join("sys/kernel/hostname"))?.trim().to_owned())
 }
 
 /// The kernel's random ID for this boot.
-pub fn boot_id(sources: &Sources) -> Result<String, ReadBoardError> {
+pub fn boot_id(sources: &Sources) -> Result<String, ReadHostError> {
     Ok(read(&sources.proc.join("sys/kernel/random/boot_id"))?.trim().to_owned())
 }
 
 /// How long the machine has been up.
-pub fn uptime(sources: &Sources) -> Result<Duration, ReadBoardError> {
+pub fn uptime(sources: &Sources) -> Result<Duration, ReadHostError> {
     let path = sources.proc.join("uptime");
     let seconds = read(&path)?.split_ascii_whitespace().next().and_then(|word| word.parse().ok());
     seconds
         .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
-        .ok_or(ReadBoardError::Content { path, what: "the uptime" })
+        .ok_or(ReadHostError::Content { path, what: "the uptime" })
 }
 
 /// The OCI names of the operating system and architecture that this binary was built for.
@@ -112,7 +112,7 @@ pub fn platform() -> Platform {
 }
 
 /// The CPU count and total memory.
-pub fn resources(sources: &Sources) -> Result<Resources, ReadBoardError> {
+pub fn resources(sources: &Sources) -> Result<Resources, ReadHostError> {
     let path = sources.proc.join("stat");
     let cpus = read(&path)?
         .lines()
@@ -121,11 +121,11 @@ pub fn resources(sources: &Sources) -> Result<Resources, ReadBoardError> {
         .count();
     let nano_cpus = u64::try_from(cpus).unwrap_or(u64::MAX).saturating_mul(1_000_000_000);
     if nano_cpus == 0 {
-        return Err(ReadBoardError::Content { path, what: "the number of CPUs" });
+        return Err(ReadHostError::Content { path, what: "the number of CPUs" });
     }
     let path = sources.proc.join("meminfo");
     let memory_bytes = kibibytes(&read(&path)?, "MemTotal:")
-        .ok_or(ReadBoardError::Content { path, what: "the total memory" })?;
+        .ok_or(ReadHostError::Content { path, what: "the total memory" })?;
     Ok(Resources { nano_cpus, memory_bytes })
 }
 
@@ -155,9 +155,9 @@ pub(crate) fn text(path: &Path) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
 }
 
-fn read(path: &Path) -> Result<String, ReadBoardError> {
+fn read(path: &Path) -> Result<String, ReadHostError> {
     fs::read_to_string(path)
-        .map_err(|source| ReadBoardError::Read { path: path.to_owned(), source })
+        .map_err(|source| ReadHostError::Read { path: path.to_owned(), source })
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bramble_cluster::{BoardDevice, UsbDevice, limits};
+use bramble_cluster::{NodeDevice, UsbDevice, limits};
 
 use crate::Places;
 
@@ -23,10 +23,10 @@ const HUB_VENDOR: u16 = 0x1d6b;
 const SERIAL_NAMES: &str = "serial/by-id";
 
 /// This node's devices, sorted by path.
-pub fn devices(places: &Places) -> Vec<BoardDevice> {
+pub fn devices(places: &Places) -> Vec<NodeDevice> {
     let kinds = ["char", "block"].map(|kind| places.sources.sys.join("dev").join(kind));
     let entries = kinds.iter().flat_map(|directory| fs::read_dir(directory).into_iter().flatten());
-    let mut all: Vec<BoardDevice> =
+    let mut all: Vec<NodeDevice> =
         entries.flatten().filter_map(|entry| device(&entry.path())).collect();
     all.sort();
     all.truncate(limits::NODE_DEVICES);
@@ -34,7 +34,7 @@ pub fn devices(places: &Places) -> Vec<BoardDevice> {
 }
 
 /// Creates persistent device names and removes stale ones. For hosts without udev.
-pub fn link(places: &Places, devices: &[BoardDevice]) -> io::Result<()> {
+pub fn link(places: &Places, devices: &[NodeDevice]) -> io::Result<()> {
     let directory = places.dev.join(SERIAL_NAMES);
     let names = devices.iter().flat_map(|device| {
         let file = |name: &String| Path::new(name).file_name().map(|name| name.to_owned());
@@ -61,12 +61,12 @@ pub fn link(places: &Places, devices: &[BoardDevice]) -> io::Result<()> {
 }
 
 /// The device at a path such as `/sys/dev/char/188:0`; `None` for devices that every node has.
-fn device(number: &Path) -> Option<BoardDevice> {
+fn device(number: &Path) -> Option<NodeDevice> {
     let directory = fs::canonicalize(number).ok()?;
     let event = text(&directory, "uevent")?;
     let name = event.lines().find_map(|line| line.strip_prefix("DEVNAME="))?;
     let path = format!("/dev/{name}");
-    if BoardDevice::is_everywhere(&path) {
+    if NodeDevice::is_everywhere(&path) {
         return None;
     }
     let usb_directory = above(&directory, "idVendor");
@@ -77,7 +77,7 @@ fn device(number: &Path) -> Option<BoardDevice> {
     let is_serial = name.starts_with("ttyUSB") || name.starts_with("ttyACM");
     let lasting = usb_directory.filter(|_| is_serial).and_then(|usb| serial_name(&directory, &usb));
     let names = lasting.map(|name| format!("/dev/{SERIAL_NAMES}/{name}"));
-    Some(BoardDevice { path, names: names.into_iter().collect(), usb })
+    Some(NodeDevice { path, names: names.into_iter().collect(), usb })
 }
 
 /// The nearest ancestor directory that contains `file`.

@@ -64,7 +64,7 @@ pub mod watchdog;
 
 pub use announcements::Announcements;
 pub use board::{
-    ReadBoardError, Sources, boot_id, description, hostname, model, platform, resources, serial,
+    ReadHostError, Sources, boot_id, description, hostname, model, platform, resources, serial,
     uptime,
 };
 pub use metrics::metrics;

@@ -14,10 +14,10 @@ use tokio::{
     time::timeout,
 };
 
-mod board;
+mod peer;
 mod serve;
 
-pub use board::BoardSource;
+pub use peer::PeerSource;
 pub use serve::ServeError;
 
 /// Maximum blob bytes per frame.

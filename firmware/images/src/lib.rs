@@ -99,7 +99,7 @@ pub use config::ImageConfig;
 pub use content_digest::ContentDigest;
 pub use differences::{Difference, DifferenceKind};
 pub use draft::{Change, ConfigJson, Draft, NewLayer};
-pub use exchange::{BoardSource, ServeError};
+pub use exchange::{PeerSource, ServeError};
 pub use fetch::FetchError;
 pub use files::{
     FileInfo, Files, FilesError, Member, Selection, TrackedFiles, TreeSummary, Unpacking,

@@ -7,7 +7,7 @@ use bramble_cluster::Digest;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 
-/// A provider of images: another node ([`BoardSource`](crate::BoardSource)) or a registry.
+/// A provider of images: another node ([`PeerSource`](crate::PeerSource)) or a registry.
 ///
 /// It serves one blob at a time and may reuse a connection or token. Every operation must have a
 /// timeout. Its display name prefixes its errors.

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
     use crate::handle::consensus_config;
 
-    async fn board(directory: &Path) -> (Consensus, Peering) {
+    async fn start_node(directory: &Path) -> (Consensus, Peering) {
         let config = PeeringConfig {
             directory: directory.join("peering"),
             listen: (Ipv4Addr::LOCALHOST, 0).into(),
@@ -131,7 +131,7 @@ mod tests {
     #[tokio::test]
     async fn a_slow_replay_is_not_mistaken_for_an_interrupted_bootstrap() {
         let directory = tempfile::tempdir().expect("a directory");
-        let (consensus, peering) = board(directory.path()).await;
+        let (consensus, peering) = start_node(directory.path()).await;
         let ClusterDraft { cluster, node } = peering.draft_cluster().expect("a draft");
         let id = cluster.id;
         let command = Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(node) };
@@ -140,7 +140,7 @@ mod tests {
         drop(consensus);
         peering.shut_down().await;
 
-        let (consensus, peering) = board(directory.path()).await;
+        let (consensus, peering) = start_node(directory.path()).await;
         // With a zero timeout, almost nothing has been applied.
         if let Err(error) = reconcile_within(Duration::ZERO, &consensus, &peering).await {
             assert!(!error.is_damage(), "{error}");
@@ -153,7 +153,7 @@ mod tests {
     async fn a_missing_log_is_lost_unless_it_was_discarded_for_a_successor() {
         for successor in [None, Some(NodeId::from_random(2))] {
             let directory = tempfile::tempdir().unwrap();
-            let (consensus, peering) = board(directory.path()).await;
+            let (consensus, peering) = start_node(directory.path()).await;
             let ClusterDraft { cluster, node } = peering.draft_cluster().unwrap();
             let command = Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(node) };
             consensus.bootstrap(vec![command]).await.unwrap();
@@ -170,7 +170,7 @@ mod tests {
             peering.shut_down().await;
             std::fs::remove_dir_all(directory.path().join("consensus/log")).unwrap();
 
-            let (consensus, peering) = board(directory.path()).await;
+            let (consensus, peering) = start_node(directory.path()).await;
             let result = reconcile(&consensus, &peering).await;
             assert_eq!(matches!(result, Err(StartError::Lost)), successor.is_none());
             assert_eq!(*consensus.successor().borrow(), successor);

@@ -30,14 +30,14 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const BUILT_AT: Timestamp = Timestamp::from_millis(1_700_000_000_000);
 
 /// A node with peering, a manager and a stub agent that only sends heartbeats.
-struct Board {
+struct TestNode {
     peering: Peering,
     manager: Manager,
     agent: JoinHandle<()>,
     situation: JoinHandle<()>,
 }
 
-impl Board {
+impl TestNode {
     async fn start(directory: &Path) -> Self {
         Self::start_on(directory, Handle::current()).await
     }
@@ -171,45 +171,45 @@ fn creation(number: u128) -> Command {
     Command::CreateService { id: ServiceId::from_random(number), spec: Box::new(spec) }
 }
 
-async fn create(board: &Board, number: u128) {
-    let outcomes = board.manager.propose(vec![creation(number)]).await.expect("agreed");
+async fn create(node: &TestNode, number: u128) {
+    let outcomes = node.manager.propose(vec![creation(number)]).await.expect("agreed");
     assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
 }
 
-fn leadership(board: &Board) -> Leadership {
-    board.manager.leadership().borrow().clone()
+fn leadership(node: &TestNode) -> Leadership {
+    node.manager.leadership().borrow().clone()
 }
 
 /// Three managers.
-async fn cluster(directory: &Path, raft: &Handle) -> Vec<Board> {
-    let mut boards = Vec::new();
+async fn cluster(directory: &Path, raft: &Handle) -> Vec<TestNode> {
+    let mut nodes = Vec::new();
     for number in 0..3 {
-        boards.push(Board::start_on(&directory.join(number.to_string()), raft.clone()).await);
+        nodes.push(TestNode::start_on(&directory.join(number.to_string()), raft.clone()).await);
     }
-    let draft = boards[0].peering.draft_cluster().expect("a draft");
+    let draft = nodes[0].peering.draft_cluster().expect("a draft");
     let cluster = draft.cluster.clone();
-    boards[0].manager.bootstrap(draft).await.expect("founded");
-    boards[0].peering.adopt(&cluster).expect("a member");
-    let bootstrap_node = boards[0].peer();
-    until("the first node admits others", || leadership(&boards[0]).is_leader_here).await;
-    for board in &boards[1..] {
-        board.peering.join(&bootstrap_node).await.expect("the node joins");
-        board.peering.directory().set_managers(std::slice::from_ref(&bootstrap_node));
+    nodes[0].manager.bootstrap(draft).await.expect("founded");
+    nodes[0].peering.adopt(&cluster).expect("a member");
+    let bootstrap_node = nodes[0].peer();
+    until("the first node admits others", || leadership(&nodes[0]).is_leader_here).await;
+    for node in &nodes[1..] {
+        node.peering.join(&bootstrap_node).await.expect("the node joins");
+        node.peering.directory().set_managers(std::slice::from_ref(&bootstrap_node));
     }
     // Nodes do not advertise loopback addresses.
-    for board in &boards {
-        for other in &boards {
-            board.peering.directory().hint(other.id(), &[other.peering.listen_address()]);
+    for node in &nodes {
+        for other in &nodes {
+            node.peering.directory().hint(other.id(), &[other.peering.listen_address()]);
         }
     }
-    let all: BTreeSet<NodeId> = boards.iter().map(Board::id).collect();
-    until("the planner has promoted all three", || leadership(&boards[0]).voters == all).await;
+    let all: BTreeSet<NodeId> = nodes.iter().map(TestNode::id).collect();
+    until("the planner has promoted all three", || leadership(&nodes[0]).voters == all).await;
     until("the state reflects the change", || {
-        let state = boards[0].manager.state().borrow().clone();
+        let state = nodes[0].manager.state().borrow().clone();
         state.nodes().values().filter(|node| node.role == Role::Manager).count() == 3
     })
     .await;
-    boards
+    nodes
 }
 
 #[test]
@@ -218,18 +218,18 @@ fn raft_connects_elects_and_commits_while_the_general_runtime_is_blocked() {
     let raft = Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let general = Builder::new_current_thread().enable_all().build();
     let (raft, general) = (raft.expect("a runtime"), general.expect("a runtime"));
-    let boards = general.block_on(cluster(directory.path(), raft.handle()));
+    let nodes = general.block_on(cluster(directory.path(), raft.handle()));
     // Nothing drives the general runtime from here on. The successor has to open connections.
     let caller = Builder::new_current_thread().enable_all().build().expect("a runtime");
     caller.block_on(async {
-        let leader = || boards.iter().position(|board| leadership(board).is_leader_here);
+        let leader = || nodes.iter().position(|node| leadership(node).is_leader_here);
         until("there is a leader", || leader().is_some()).await;
         let first = leader().expect("a leader");
-        let successor = boards[(first + 1) % 3].id();
-        boards[first].manager.hand_over(successor).await.expect("the transfer starts");
+        let successor = nodes[(first + 1) % 3].id();
+        nodes[first].manager.hand_over(successor).await.expect("the transfer starts");
         until("another node leads", || leader().is_some_and(|it| it != first)).await;
-        for (number, board) in (1..).zip(&boards) {
-            create(board, number).await;
+        for (number, node) in (1..).zip(&nodes) {
+            create(node, number).await;
         }
     });
 }
@@ -237,21 +237,21 @@ fn raft_connects_elects_and_commits_while_the_general_runtime_is_blocked() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_become_managers_and_survive_the_leaders_loss() {
     let directory = TempDir::new().expect("a directory");
-    let mut boards = cluster(directory.path(), &Handle::current()).await;
-    for (number, board) in (1..).zip(&boards) {
-        create(board, number).await;
+    let mut nodes = cluster(directory.path(), &Handle::current()).await;
+    for (number, node) in (1..).zip(&nodes) {
+        create(node, number).await;
     }
 
-    let dead = boards.remove(0);
+    let dead = nodes.remove(0);
     let began = Instant::now();
     dead.die().await;
-    until("another node is leader", || boards.iter().any(|board| leadership(board).is_leader_here))
+    until("another node is leader", || nodes.iter().any(|node| leadership(node).is_leader_here))
         .await;
     println!("a lost leader was replaced after {:?}", began.elapsed());
-    create(&boards[0], 10).await;
-    create(&boards[1], 11).await;
+    create(&nodes[0], 10).await;
+    create(&nodes[1], 11).await;
     until("both nodes have all entries", || {
-        boards.iter().all(|board| board.manager.state().borrow().services().len() == 5)
+        nodes.iter().all(|node| node.manager.state().borrow().services().len() == 5)
     })
     .await;
 }
@@ -261,40 +261,40 @@ async fn three_nodes_become_managers_and_survive_the_leaders_loss() {
 async fn an_interrupted_merge_completes_at_the_next_start() {
     let directory = TempDir::new().expect("a directory");
     let (kept, given_up) = (directory.path().join("kept"), directory.path().join("given up"));
-    let (kept, board) = (Board::start(&kept).await, Board::start(&given_up).await);
-    for bootstrap_node in [&kept, &board] {
+    let (kept, node) = (TestNode::start(&kept).await, TestNode::start(&given_up).await);
+    for bootstrap_node in [&kept, &node] {
         let draft = bootstrap_node.peering.draft_cluster().expect("a draft");
         let cluster = draft.cluster.clone();
         bootstrap_node.manager.bootstrap(draft).await.expect("founded");
         bootstrap_node.peering.adopt(&cluster).expect("a member");
     }
     until("the other cluster admits nodes", || leadership(&kept).is_leader_here).await;
-    let place = board.peering.ask_for_place(&kept.peer()).await.expect("a membership");
-    board.peering.take_place(place).expect("entered");
+    let place = node.peering.ask_for_place(&kept.peer()).await.expect("a membership");
+    node.peering.take_place(place).expect("entered");
     // The daemon restarts for its new membership before the log is deleted.
-    board.manager.shutdown().await;
-    board.die().await;
+    node.manager.shutdown().await;
+    node.die().await;
 
-    let board = Board::start(&given_up).await;
-    let of = |board: &Board| board.peering.membership().borrow().member().map(|it| it.cluster);
-    assert_eq!(of(&board), of(&kept), "a member of the other cluster");
+    let node = TestNode::start(&given_up).await;
+    let of = |node: &TestNode| node.peering.membership().borrow().member().map(|it| it.cluster);
+    assert_eq!(of(&node), of(&kept), "a member of the other cluster");
     assert!(!given_up.join("consensus").exists(), "its own cluster's log is forgotten");
-    assert!(board.manager.state().borrow().cluster().is_none(), "its own cluster is forgotten");
-    assert!(!leadership(&board).is_leader_here, "the node is not a leader");
+    assert!(node.manager.state().borrow().cluster().is_none(), "its own cluster is forgotten");
+    assert!(!leadership(&node).is_leader_here, "the node is not a leader");
 }
 
 /// A former manager still has the CA key and can sign any certificate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_alone_does_not_grant_membership() {
     let directory = TempDir::new().expect("a directory");
-    let manager = Board::start(&directory.path().join("manager")).await;
+    let manager = TestNode::start(&directory.path().join("manager")).await;
     let draft = manager.peering.draft_cluster().expect("a draft");
     let cluster = draft.cluster.clone();
     manager.manager.bootstrap(draft).await.expect("founded");
     manager.peering.adopt(&cluster).expect("a member");
     until("the manager admits nodes", || leadership(&manager).is_leader_here).await;
 
-    let thief = Board::start(&directory.path().join("thief")).await;
+    let thief = TestNode::start(&directory.path().join("thief")).await;
     thief.peering.adopt(&cluster).expect("it has the key");
     thief.peering.directory().set_managers(&[manager.peer()]);
     // The impostor requests a renewal, as members do.

@@ -39,7 +39,7 @@ use crate::{
 const ID_DIGITS: usize = 11;
 const INTERFACE: &str = "eth0";
 /// The MAC address of the node's end of every veth pair.
-const BOARD: [u8; 6] = [0xee; 6];
+const HOST_MAC: [u8; 6] = [0xee; 6];
 /// How long a container waits for the node's first rules, whose kernel modules load after a boot.
 const RULES_TIMEOUT: Duration = Duration::from_secs(60);
 /// Extensions of the empty files beside a namespace that tell the next daemon how it is set up.
@@ -264,8 +264,8 @@ fn unmark(path: &Path, marker: &str) {
 }
 
 async fn remove(id: ContainerId, path: &Path, may_be_on_lan: bool) -> Result<(), LinkError> {
-    let board = Connection::<Route>::new().map_err(explain("open a netlink socket", id))?;
-    let removed = board.del_link_if_exists(interface(id).as_str()).await;
+    let host = Connection::<Route>::new().map_err(explain("open a netlink socket", id))?;
+    let removed = host.del_link_if_exists(interface(id).as_str()).await;
     removed.map_err(explain("remove the link", id))?;
     if path.exists() {
         // An interrupted start can leave a file that is not a namespace.
@@ -304,22 +304,22 @@ async fn connect(
     container: &LinkedContainer,
 ) -> Result<(), LinkError> {
     let explain = |action| explain(action, id);
-    let board = Connection::<Route>::new().map_err(explain("open a netlink socket"))?;
+    let host = Connection::<Route>::new().map_err(explain("open a netlink socket"))?;
     let namespace = namespace::open_path(path).map_err(explain("open the namespace"))?;
     let name = interface(id);
-    let link = VethLink::new(&name, INTERFACE).peer_netns_fd(namespace).address(BOARD);
+    let link = VethLink::new(&name, INTERFACE).peer_netns_fd(namespace).address(HOST_MAC);
     let mut link = link.mtu(MTU).peer_mtu(MTU);
     if let Some(hardware) = container.hardware() {
         link = link.peer_address(hardware);
     }
-    board.add_link(link).await.map_err(explain("create the link"))?;
+    host.add_link(link).await.map_err(explain("create the link"))?;
     let setting = |source| LinkError::Setting { id, source };
     // Replies to connections from the node's loopback arrive on this interface. The firewall
     // validates source addresses, so the kernel can skip its own lookup.
     for key in ["route_localnet", "accept_local"] {
         sysctl::write_ipv4(&format!("conf/{name}/{key}"), "1").map_err(setting)?;
     }
-    let ends = Ends::new(id, board, enter(id, path)?).await?;
+    let ends = Ends::new(id, host, enter(id, path)?).await?;
     ends.raise().await.map_err(explain("bring up the link"))?;
     ends.settle(&[], &container.places).await?;
     if let Some((ingress, primary)) = container.redirection() {

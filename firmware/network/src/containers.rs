@@ -41,7 +41,7 @@ pub enum CleanError {
 /// Runs the mesh, the containers' DNS server and the floating IP. `problem` receives any reason
 /// that the floating IP is unavailable.
 pub async fn serve_containers(
-    board: NodeId,
+    node: NodeId,
     map: watch::Receiver<Arc<NetworkMap>>,
     links: &ContainerLinks,
     resolv_conf: PathBuf,
@@ -51,10 +51,10 @@ pub async fn serve_containers(
 ) -> Infallible {
     // Separate tasks, so that neither delays the other.
     let mut beside = JoinSet::new();
-    beside.spawn(floating_ip::share_address(board, map.clone(), problem));
+    beside.spawn(floating_ip::share_address(node, map.clone(), problem));
     beside.spawn(answer_names(links.clone(), map.clone(), resolv_conf));
     tokio::select! {
-        never = keep_mesh(board, &map, links, &keys, &proxy_dir) => never,
+        never = keep_mesh(node, &map, links, &keys, &proxy_dir) => never,
         never = keys.renew() => never,
         ended = beside.join_next() => match ended {
             Some(Ok(never)) => never,
@@ -68,7 +68,7 @@ pub async fn serve_containers(
 /// Runs the mesh at high priority, because a node failure also causes an election and reconnects
 /// that compete for the CPU.
 async fn keep_mesh(
-    board: NodeId,
+    node: NodeId,
     map: &watch::Receiver<Arc<NetworkMap>>,
     links: &ContainerLinks,
     keys: &TunnelKeys,
@@ -87,8 +87,8 @@ async fn keep_mesh(
         };
         let work = async move {
             tokio::select! {
-                never = silence::listen(board, map, sender) => never,
-                never = mesh::run(board, inputs) => never,
+                never = silence::listen(node, map, sender) => never,
+                never = mesh::run(node, inputs) => never,
             }
         };
         let Err(error) = urgently("mesh", work).await;

@@ -17,7 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_cluster::{Generation, MappedBoard, NetworkMap, NodeId, Subnet, chain};
+use bramble_cluster::{Generation, MappedNode, NetworkMap, NodeId, Subnet, chain};
 use tokio::{
     sync::watch,
     time::{sleep, sleep_until},
@@ -155,18 +155,18 @@ async fn find(kernel: &Kernel, address: Ipv4Addr) -> Result<Option<Place>, Kerne
 
 /// The other nodes that can hold the address.
 fn company(map: &NetworkMap, me: NodeId, subnet: Subnet) -> Company {
-    let addresses = |board: &MappedBoard| {
-        let ips = board.addresses.iter().map(|address| address.ip());
+    let addresses = |node: &MappedNode| {
+        let ips = node.addresses.iter().map(|address| address.ip());
         ips.filter(|ip| subnet.contains(*ip)).filter_map(ipv4).collect::<Vec<_>>()
     };
-    let place = |id: &NodeId| (map.boards.get(id).map_or(u16::MAX, |board| board.number), *id);
-    let others = map.boards.iter().filter(|(id, _)| **id != me);
-    let is_before = |(id, board): &(&NodeId, &MappedBoard)| {
-        board.is_ready && place(id) < place(&me) && !addresses(board).is_empty()
+    let place = |id: &NodeId| (map.nodes.get(id).map_or(u16::MAX, |node| node.number), *id);
+    let others = map.nodes.iter().filter(|(id, _)| **id != me);
+    let is_before = |(id, node): &(&NodeId, &MappedNode)| {
+        node.is_ready && place(id) < place(&me) && !addresses(node).is_empty()
     };
     Company {
         before: u32::try_from(others.clone().filter(is_before).count()).unwrap_or(u32::MAX),
-        addresses: others.flat_map(|(_, board)| addresses(board)).collect(),
+        addresses: others.flat_map(|(_, node)| addresses(node)).collect(),
     }
 }
 

@@ -81,14 +81,14 @@ pub(crate) async fn join(
     if places.is_empty() {
         return Ok(());
     }
-    let board = Connection::<Route>::new().map_err(explain("open a netlink socket"))?;
+    let host = Connection::<Route>::new().map_err(explain("open a netlink socket"))?;
     let inside = Connection::<Route>::new_in(namespace).map_err(explain("open the namespace"))?;
     answer_by_cable(&inside, cable).await?;
     for (index, place) in places.iter().enumerate() {
         let IpAddr::V4(ip) = place.ip else { continue };
         let name = format!("eth{}", index + 1);
-        let parent = parent(&board, place).await?;
-        make(&board, namespace, place, ip, parent).await?;
+        let parent = parent(&host, place).await?;
+        make(&host, namespace, place, ip, parent).await?;
         let renamed = inside.set_link_name(NEW, &name).await;
         renamed.map_err(explain("rename a LAN interface"))?;
         // Neighbours may have a stale ARP entry for the address.
@@ -105,7 +105,7 @@ pub(crate) async fn join(
             let replaced = inside.replace_route(route).await;
             replaced.map_err(explain("add a route via the LAN gateway"))?;
         }
-        meet_board(&board, &inside, cable, ip, parent).await?;
+        meet_node(&host, &inside, cable, ip, parent).await?;
     }
     Ok(())
 }
@@ -122,7 +122,7 @@ pub(crate) async fn leave(inside: &Connection<Route>) -> Result<(), nlink::netli
 
 /// Creates the interface directly in the namespace, so that an interruption leaks nothing.
 async fn make(
-    board: &Connection<Route>,
+    host: &Connection<Route>,
     namespace: &Path,
     place: &LanInterface,
     ip: Ipv4Addr,
@@ -132,23 +132,23 @@ async fn make(
     let made = match place.driver {
         NetworkDriver::Ipvlan => {
             let link = IpvlanLink::with_parent_index(NEW, parent).mode(IpvlanMode::L2);
-            board.add_link(link.netns(&namespace)).await
+            host.add_link(link.netns(&namespace)).await
         }
         NetworkDriver::Macvlan | NetworkDriver::Mesh => {
             // Derive the MAC from the IP address, as Docker does, so the router sees one device.
             let [a, b, c, d] = ip.octets();
             let link = MacvlanLink::with_parent_index(NEW, parent).address([2, 0x42, a, b, c, d]);
-            board.add_link(link.netns(&namespace)).await
+            host.add_link(link.netns(&namespace)).await
         }
     };
     made.map_err(explain("create a LAN interface"))
 }
 
 /// The index of a network's parent interface.
-async fn parent(board: &Connection<Route>, place: &LanInterface) -> Result<u32, LanLinkError> {
-    let addresses = node_addresses(board).await?;
+async fn parent(host: &Connection<Route>, place: &LanInterface) -> Result<u32, LanLinkError> {
+    let addresses = node_addresses(host).await?;
     if !place.parent.is_empty() {
-        let link = board.get_link_by_name(place.parent.as_str()).await;
+        let link = host.get_link_by_name(place.parent.as_str()).await;
         let link = link.map_err(explain("find the parent LAN interface"))?;
         let missing = || LanLinkError::NoParent { name: place.parent.clone() };
         return link.map(|link| link.ifindex()).ok_or_else(missing);
@@ -197,8 +197,8 @@ async fn answer_by_cable(
 }
 
 /// Lets the node and the container reach each other at their LAN addresses.
-async fn meet_board(
-    board: &Connection<Route>,
+async fn meet_node(
+    host: &Connection<Route>,
     inside: &Connection<Route>,
     cable: Cable<'_>,
     ip: Ipv4Addr,
@@ -206,8 +206,8 @@ async fn meet_board(
 ) -> Result<(), LanLinkError> {
     let explain = || explain("add a route between the node and a LAN address");
     let to_container = Ipv4Route::new(ip, 32).dev(cable.outside).scope(RouteScope::Link);
-    board.replace_route(to_container).await.map_err(explain())?;
-    let own = board.get_addresses_by_index(parent).await.map_err(explain())?;
+    host.replace_route(to_container).await.map_err(explain())?;
+    let own = host.get_addresses_by_index(parent).await.map_err(explain())?;
     for address in own {
         let Some(IpAddr::V4(own)) = address.address() else { continue };
         let route = Ipv4Route::new(*own, 32).gateway(cable.gateway).dev(cable.inside).onlink();

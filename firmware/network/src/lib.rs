@@ -57,7 +57,7 @@ pub use containers::{CleanError, clean, serve_containers, serve_containers_alone
 pub use gateway::Gateway;
 pub use lan_links::LanLinkError;
 pub use linked::{
-    BoardNetwork, BoardPort, Identity, LinkMap, LinkedContainer, LinkedContainers,
+    NodeNetwork, NodePort, Identity, LinkMap, LinkedContainer, LinkedContainers,
     PREFIX as LINK_PREFIX, RESOLVER_INSIDE,
 };
 pub use mdns::{announce_local_names, announce_node_name};

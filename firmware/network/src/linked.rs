@@ -43,11 +43,11 @@ pub struct LinkedContainer {
     /// The container's upstream DNS servers. If empty, the node's are used.
     pub resolvers: Vec<IpAddr>,
     /// The container's node-local networks, with its names on each.
-    pub own_networks: BTreeMap<NetworkId, BoardNetwork>,
+    pub own_networks: BTreeMap<NetworkId, NodeNetwork>,
     /// The container's `--link` entries on those networks, as (alias, target name).
     pub links: Vec<(String, String)>,
     /// The container's published ports on this node.
-    pub ports: Vec<BoardPort>,
+    pub ports: Vec<NodePort>,
     /// The requested MAC address.
     #[serde(default)]
     pub asked_hardware: Option<[u8; 6]>,
@@ -92,7 +92,7 @@ impl LinkedContainer {
 
 /// A container's view of a node-local network.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BoardNetwork {
+pub struct NodeNetwork {
     /// The network's name.
     pub name: String,
     /// The node's addresses there.
@@ -105,7 +105,7 @@ pub struct BoardNetwork {
 
 /// A standalone container's published port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct BoardPort {
+pub struct NodePort {
     /// The protocol.
     pub protocol: PortProtocol,
     /// The host address. An unspecified address means all addresses of its family.

@@ -16,7 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_cluster::{MappedBoard, NetworkMap, NodeId};
+use bramble_cluster::{MappedNode, NetworkMap, NodeId};
 use socket2::{Domain, Socket, Type};
 use tokio::{
     net::UdpSocket,
@@ -152,7 +152,7 @@ fn open(interface: Ipv4Addr) -> io::Result<UdpSocket> {
 impl Role {
     /// `bramble.local` belongs to the leader, even if a node has that name.
     fn of_node(map: &NetworkMap, me: NodeId) -> Option<Self> {
-        let node = map.boards.get(&me)?;
+        let node = map.nodes.get(&me)?;
         let (label, interface) = (node.hostname.to_ascii_lowercase(), addresses(node).next()?);
         let is_label = (1..=63).contains(&label.len())
             && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
@@ -160,7 +160,7 @@ impl Role {
             names: [format!("{label}.local")].into(),
             address: interface,
             is_answering: true,
-            cluster: map.boards.values().flat_map(addresses).collect(),
+            cluster: map.nodes.values().flat_map(addresses).collect(),
         };
         (is_label && label != "bramble").then_some(Self { zone, interface, is_primary: true })
     }
@@ -171,23 +171,23 @@ impl Role {
         let ingress = map.ingress.as_ref().filter(|it| !it.local_names.is_empty())?;
         let tasks = map.tasks.values();
         let proxies = tasks.filter(|task| task.is_serving && Some(task.service) == ingress.proxy);
-        let nodes = proxies.filter_map(|task| map.boards.get_key_value(&task.node));
+        let nodes = proxies.filter_map(|task| map.nodes.get_key_value(&task.node));
         let (primary, _) = nodes.min_by_key(|(_, node)| (!node.is_ready, node.number))?;
         let floating_ip = map.floating_ip.and_then(ipv4);
         // The longest common prefix selects the floating IP's subnet.
-        let interface = addresses(map.boards.get(&me)?)
+        let interface = addresses(map.nodes.get(&me)?)
             .min_by_key(|own| floating_ip.map(|floating| floating.to_bits() ^ own.to_bits()))?;
         let is_primary = *primary == me;
         let zone = Zone {
             names: ingress.local_names.clone(),
             address: floating_ip.unwrap_or(interface),
             is_answering: is_primary || floating_ip.is_some(),
-            cluster: map.boards.values().flat_map(addresses).chain(floating_ip).collect(),
+            cluster: map.nodes.values().flat_map(addresses).chain(floating_ip).collect(),
         };
         Some(Self { zone, interface, is_primary })
     }
 }
 
-fn addresses(node: &MappedBoard) -> impl Iterator<Item = Ipv4Addr> {
+fn addresses(node: &MappedNode) -> impl Iterator<Item = Ipv4Addr> {
     node.addresses.iter().filter_map(|address| ipv4(address.ip()))
 }

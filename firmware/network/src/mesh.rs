@@ -88,7 +88,7 @@ struct Kernel {
 /// Reconciles this node's part of the mesh.
 ///
 /// Kernel errors are logged and retried, so that containers that do not need the mesh still run.
-pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
+pub async fn run(node: NodeId, mut inputs: MeshInputs) -> Infallible {
     let mut kernel = None;
     let mut applied = Plan::default();
     let mut pools = Pools::new(inputs.proxy_dir.take());
@@ -100,7 +100,7 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
         let silent = inputs.silent.borrow_and_update().clone();
         let plan = {
             let containers = Arc::clone(&inputs.containers.borrow_and_update());
-            Plan::new(&map.of_mesh(), board, &containers, &silent, &applied)
+            Plan::new(&map.of_mesh(), node, &containers, &silent, &applied)
                 .without_ports(&occupied)
         };
         pools.suspend(&plan, &applied, silent);

@@ -24,7 +24,7 @@ const MACHINE_HOST: u8 = 254;
 const GATEWAY_HOST: u8 = 253;
 const SWITCH: &str = "switch";
 const BRIDGE: &str = "segment";
-const BOARD_INTERFACE: &str = "eth0";
+const NODE_INTERFACE: &str = "eth0";
 
 /// A switch and its nodes. All state can be recovered from its directory.
 #[derive(Debug, Clone)]
@@ -88,23 +88,23 @@ impl Segment {
     /// # Errors
     /// Fails if the node already exists or the kernel rejects a step.
     pub async fn attach(&self, number: u8) -> Result<(), SegmentError> {
-        let board = self.namespace(&number.to_string());
-        self.explain("create a node's namespace", namespace::create_path(&board))?;
-        let file = self.explain("open a node's namespace", namespace::open_path(&board))?;
+        let node = self.namespace(&number.to_string());
+        self.explain("create a node's namespace", namespace::create_path(&node))?;
+        let file = self.explain("open a node's namespace", namespace::open_path(&node))?;
         let switch = self.open(&self.namespace(SWITCH))?;
         let port = port(number);
-        let cable = VethLink::new(&port, BOARD_INTERFACE).peer_netns_fd(file);
+        let cable = VethLink::new(&port, NODE_INTERFACE).peer_netns_fd(file);
         self.explain("create a veth pair", switch.add_link(cable).await)?;
         self.explain(
             "attach a node to the switch",
             switch.set_link_master(port.as_str(), BRIDGE).await,
         )?;
         self.explain("attach a node to the switch", switch.set_link_up(port.as_str()).await)?;
-        let inside = self.open(&board)?;
+        let inside = self.open(&node)?;
         self.explain("bring up lo", inside.set_link_up("lo").await)?;
-        let address = Ipv4Address::new(BOARD_INTERFACE, self.address(number), PREFIX_LENGTH);
+        let address = Ipv4Address::new(NODE_INTERFACE, self.address(number), PREFIX_LENGTH);
         self.explain("assign a node's address", inside.add_address(address).await)?;
-        self.explain("bring up eth0", inside.set_link_up(BOARD_INTERFACE).await)
+        self.explain("bring up eth0", inside.set_link_up(NODE_INTERFACE).await)
     }
 
     /// Attaches the host to the switch with an interface `name`. Returns `false` if that exists.
@@ -137,11 +137,11 @@ impl Segment {
     /// # Errors
     /// Fails if the node does not exist or already has a default route.
     pub async fn route_out(&self, number: u8) -> Result<(), SegmentError> {
-        let board = self.open(&self.namespace(&number.to_string()))?;
+        let node = self.open(&self.namespace(&number.to_string()))?;
         let route = Ipv4Route::new(Ipv4Addr::UNSPECIFIED, 0)
             .gateway(self.address(GATEWAY_HOST))
-            .dev(BOARD_INTERFACE);
-        self.explain("add a node's default route", board.add_route(route).await)
+            .dev(NODE_INTERFACE);
+        self.explain("add a node's default route", node.add_route(route).await)
     }
 
     /// Pulls node `number`'s cable, or plugs it in again.
@@ -169,8 +169,8 @@ impl Segment {
     /// # Errors
     /// If there is no such node or the program cannot be started.
     pub fn spawn(&self, number: u8, command: Command) -> Result<Child, SegmentError> {
-        let board = self.namespace(&number.to_string());
-        self.explain("start a program on a node", namespace::spawn_path(board, command))
+        let node = self.namespace(&number.to_string());
+        self.explain("start a program on a node", namespace::spawn_path(node, command))
     }
 
     /// Removes the switch and all its nodes. Idempotent.

@@ -39,9 +39,9 @@ struct Hearing(BTreeMap<NodeId, (IpAddr, u8)>);
 
 impl Hearing {
     /// Counts another probe for each node. Returns the unreachable ones.
-    fn ask(&mut self, boards: &BTreeMap<NodeId, IpAddr>) -> BTreeSet<NodeId> {
-        self.0.retain(|id, (ip, _)| boards.get(id) == Some(ip));
-        for (id, ip) in boards {
+    fn ask(&mut self, nodes: &BTreeMap<NodeId, IpAddr>) -> BTreeSet<NodeId> {
+        self.0.retain(|id, (ip, _)| nodes.get(id) == Some(ip));
+        for (id, ip) in nodes {
             let (_, asked) = self.0.entry(*id).or_insert((*ip, 0));
             *asked = asked.saturating_add(1);
         }
@@ -62,8 +62,8 @@ fn serving(map: &NetworkMap, me: NodeId) -> BTreeMap<NodeId, IpAddr> {
         endpoint.is_some_and(|it| !it.ports.is_empty() || !it.addresses.is_empty())
     };
     let tasks = map.tasks.values().filter(|task| task.is_serving && is_reached(&task.service));
-    let boards: BTreeSet<NodeId> = tasks.map(|task| task.node).filter(|node| *node != me).collect();
-    boards.into_iter().filter_map(|id| Some((id, map.boards.get(&id)?.ip?))).collect()
+    let nodes: BTreeSet<NodeId> = tasks.map(|task| task.node).filter(|node| *node != me).collect();
+    nodes.into_iter().filter_map(|id| Some((id, map.nodes.get(&id)?.ip?))).collect()
 }
 
 /// Probes the other nodes and publishes the unreachable ones.
@@ -107,12 +107,12 @@ async fn ask(
                 }
             }
             _ = ticks.tick() => {
-                let boards = serving(&map.borrow_and_update(), me);
-                publish(silent, hearing.ask(&boards));
-                if boards.is_empty() {
+                let nodes = serving(&map.borrow_and_update(), me);
+                publish(silent, hearing.ask(&nodes));
+                if nodes.is_empty() {
                     return Ok(());
                 }
-                for ip in boards.values() {
+                for ip in nodes.values() {
                     // A failed send counts as an unanswered probe.
                     drop(socket.send_to(&QUESTION, SocketAddr::new(*ip, 0)).await);
                 }
@@ -154,10 +154,10 @@ mod tests {
     #[test]
     fn a_node_is_unreachable_from_two_lost_replies_until_it_responds() {
         let (id, ip) = (NodeId::from_random(2), IpAddr::from([10, 0, 0, 2]));
-        let (mut hearing, boards) = (Hearing::default(), BTreeMap::from([(id, ip)]));
+        let (mut hearing, nodes) = (Hearing::default(), BTreeMap::from([(id, ip)]));
         for _ in 0..2 {
-            assert!(hearing.ask(&boards).is_empty() && hearing.ask(&boards).is_empty());
-            assert!((0..300).all(|_| hearing.ask(&boards) == [id].into()));
+            assert!(hearing.ask(&nodes).is_empty() && hearing.ask(&nodes).is_empty());
+            assert!((0..300).all(|_| hearing.ask(&nodes) == [id].into()));
             hearing.hear(ip);
         }
         assert!(

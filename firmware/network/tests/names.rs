@@ -51,14 +51,14 @@ enum By {
 }
 
 /// A node with its DNS server.
-struct Board {
+struct TestNode {
     server: SocketAddr,
     map: watch::Sender<Arc<NetworkMap>>,
     _askers: watch::Sender<Arc<Askers>>,
     _directory: tempfile::TempDir,
 }
 
-impl Board {
+impl TestNode {
     /// Starts a node with `resolvers` in its `resolv.conf`. One container uses `own` instead.
     async fn start(resolvers: &[SocketAddr], own: &[SocketAddr]) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
@@ -237,21 +237,21 @@ fn resolve(query: &[u8], ip: [u8; 4], by: By) -> Vec<u8> {
 
 #[tokio::test]
 async fn containers_resolve_services_and_unknown_clients_are_refused() {
-    let board = Board::start(&[], &[]).await;
+    let node = TestNode::start(&[], &[]).await;
     for by in [By::Datagram, By::Stream] {
-        let answer = board.ask(CONTAINER, by, "Web").await;
+        let answer = node.ask(CONTAINER, by, "Web").await;
         assert_eq!(addresses(&answer), [IpAddr::from([10, 0, 1, 2])]);
-        let refused = board.ask(STRANGER, by, "web").await;
+        let refused = node.ask(STRANGER, by, "web").await;
         assert_eq!((refused.header().rcode(), addresses(&refused).len()), (Rcode::REFUSED, 0));
     }
 }
 
 #[tokio::test]
 async fn map_changes_apply_to_the_next_response() {
-    let board = Board::start(&[], &[]).await;
+    let node = TestNode::start(&[], &[]).await;
     for workers in [2, 5, 0, 1] {
-        board.map.send_replace(Arc::new(map(workers)));
-        let answer = board.ask(CONTAINER, By::Datagram, "worker").await;
+        node.map.send_replace(Arc::new(map(workers)));
+        let answer = node.ask(CONTAINER, By::Datagram, "worker").await;
         assert_eq!(answer.header().rcode(), Rcode::NOERROR);
         assert_eq!(addresses(&answer).len(), usize::try_from(workers).expect("few"));
     }
@@ -259,36 +259,36 @@ async fn map_changes_apply_to_the_next_response() {
 
 #[tokio::test]
 async fn the_order_of_addresses_varies() {
-    let board = Board::start(&[], &[]).await;
+    let node = TestNode::start(&[], &[]).await;
     let mut first = BTreeSet::new();
     // Enough attempts to rule out a chance failure.
     for _ in 0..200 {
-        first.insert(addresses(&board.ask(CONTAINER, By::Datagram, "worker").await)[0]);
+        first.insert(addresses(&node.ask(CONTAINER, By::Datagram, "worker").await)[0]);
     }
     assert_eq!(first.len(), 2);
 }
 
 #[tokio::test]
 async fn a_response_truncated_over_udp_is_complete_over_tcp() {
-    let board = Board::start(&[], &[]).await;
-    board.map.send_replace(Arc::new(map(200)));
-    let cut = board.ask(CONTAINER, By::Datagram, "worker").await;
+    let node = TestNode::start(&[], &[]).await;
+    node.map.send_replace(Arc::new(map(200)));
+    let cut = node.ask(CONTAINER, By::Datagram, "worker").await;
     assert!(cut.header().tc() && cut.as_slice().len() <= 512 && !addresses(&cut).is_empty());
-    let whole = board.ask(CONTAINER, By::Stream, "worker").await;
+    let whole = node.ask(CONTAINER, By::Stream, "worker").await;
     assert!(!whole.header().tc() && addresses(&whole).len() == 200);
 }
 
 #[tokio::test]
 async fn other_names_are_forwarded_to_the_nodes_or_containers_resolvers() {
-    let (boards, own) = (resolver([192, 0, 2, 1]).await, resolver([192, 0, 2, 2]).await);
-    let board = Board::start(&[boards], &[own]).await;
+    let (nodes, own) = (resolver([192, 0, 2, 1]).await, resolver([192, 0, 2, 2]).await);
+    let node = TestNode::start(&[nodes], &[own]).await;
     for (from, last) in [(CONTAINER, 1), (WITH_RESOLVERS, 2)] {
         let expected = IpAddr::from([192, 0, 2, last]);
-        let cut = board.ask(from, By::Datagram, "KNOWN.example").await;
+        let cut = node.ask(from, By::Datagram, "KNOWN.example").await;
         assert_eq!((cut.header().tc(), addresses(&cut)), (true, vec![expected]));
-        let whole = board.ask(from, By::Stream, "KNOWN.example").await;
+        let whole = node.ask(from, By::Stream, "KNOWN.example").await;
         assert_eq!((whole.header().tc(), addresses(&whole)), (false, vec![expected; 2]));
-        let unknown = board.ask(from, By::Datagram, "unknown.example").await;
+        let unknown = node.ask(from, By::Datagram, "unknown.example").await;
         assert_eq!(unknown.header().rcode(), Rcode::NXDOMAIN);
     }
 }
@@ -296,12 +296,12 @@ async fn other_names_are_forwarded_to_the_nodes_or_containers_resolvers() {
 #[tokio::test]
 async fn queries_of_a_container_without_egress_are_not_forwarded() {
     let resolver = resolver([192, 0, 2, 1]).await;
-    let board = Board::start(&[resolver], &[resolver]).await;
+    let node = TestNode::start(&[resolver], &[resolver]).await;
     for by in [By::Datagram, By::Stream] {
-        assert_eq!(addresses(&board.ask(SHUT_IN, by, "web").await).len(), 1);
-        let failed = board.ask(SHUT_IN, by, "known.example").await;
+        assert_eq!(addresses(&node.ask(SHUT_IN, by, "web").await).len(), 1);
+        let failed = node.ask(SHUT_IN, by, "known.example").await;
         assert_eq!((failed.header().rcode(), addresses(&failed).len()), (Rcode::SERVFAIL, 0));
-        let known = board.ask(CONTAINER, by, "known.example").await;
+        let known = node.ask(CONTAINER, by, "known.example").await;
         assert_eq!(known.header().rcode(), Rcode::NOERROR, "other containers are unaffected");
     }
 }
@@ -311,20 +311,20 @@ async fn unresponsive_resolvers_are_skipped() {
     let silent = UdpSocket::bind((RESOLVER, 0)).await.expect("a socket");
     let at = silent.local_addr().expect("an address");
     let gone = SocketAddr::from((RESOLVER, 1));
-    let board = Board::start(&[gone, at, resolver([192, 0, 2, 1]).await], &[]).await;
+    let node = TestNode::start(&[gone, at, resolver([192, 0, 2, 1]).await], &[]).await;
     for by in [By::Datagram, By::Stream] {
-        let answer = board.ask(CONTAINER, by, "known.example").await;
+        let answer = node.ask(CONTAINER, by, "known.example").await;
         assert_eq!(addresses(&answer)[0], IpAddr::from([192, 0, 2, 1]));
     }
 }
 
 #[tokio::test]
 async fn missing_or_looping_resolvers_give_servfail() {
-    let board = Board::start(&[], &[]).await;
-    let with_us = Board::start(&[board.server], &[board.server]).await;
-    for board in [&board, &with_us] {
+    let node = TestNode::start(&[], &[]).await;
+    let with_us = TestNode::start(&[node.server], &[node.server]).await;
+    for node in [&node, &with_us] {
         for by in [By::Datagram, By::Stream] {
-            let answer = board.ask(CONTAINER, by, "known.example").await;
+            let answer = node.ask(CONTAINER, by, "known.example").await;
             assert_eq!(answer.header().rcode(), Rcode::SERVFAIL);
         }
     }
@@ -332,10 +332,10 @@ async fn missing_or_looping_resolvers_give_servfail() {
 
 #[tokio::test]
 async fn no_name_is_denied_before_the_first_map() {
-    let board = Board::start(&[resolver([192, 0, 2, 1]).await], &[]).await;
-    board.map.send_replace(Arc::new(NetworkMap::default()));
-    let web = board.ask(CONTAINER, By::Datagram, "web").await;
+    let node = TestNode::start(&[resolver([192, 0, 2, 1]).await], &[]).await;
+    node.map.send_replace(Arc::new(NetworkMap::default()));
+    let web = node.ask(CONTAINER, By::Datagram, "web").await;
     assert_eq!(web.header().rcode(), Rcode::SERVFAIL);
-    let known = board.ask(CONTAINER, By::Datagram, "known.example").await;
+    let known = node.ask(CONTAINER, By::Datagram, "known.example").await;
     assert_eq!(known.header().rcode(), Rcode::NOERROR, "external names still resolve");
 }

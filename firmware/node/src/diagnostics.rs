@@ -102,7 +102,7 @@ impl Diagnostics for ThisNode {
 /// The part of the report that is in memory.
 fn describe(node: &ThisNode, sources: &ReportSources) -> NodeReport {
     let (facts, map) = (node.facts(), node.network_map());
-    let peers = map.boards.iter();
+    let peers = map.nodes.iter();
     let warnings = node.warnings.watch().borrow().clone().into_iter();
     NodeReport {
         id: sources.cluster.node.to_string(),

@@ -69,7 +69,7 @@ pub async fn follow(
     let mut maps = agent.wait().await.network_map();
     loop {
         let name =
-            maps.borrow_and_update().boards.get(&peering.node_id()).map(|it| it.hostname.clone());
+            maps.borrow_and_update().nodes.get(&peering.node_id()).map(|it| it.hostname.clone());
         if let Some(name) = name.filter(|name| *name != current) {
             tracing::info!(name, "this node has a new name");
             peering.set_assigned_name(&name);

@@ -86,14 +86,14 @@ fn main() {
         leader.create(100, 1_000, kind);
         println!("{size}-place|{:.2}|ms", leader.planned);
         leader.run_all(1_000);
-        leader.lose_a_board(&size);
+        leader.lose_a_node(&size);
     }
     measure_halving();
 }
 
-fn measure_plain(size: &str, boards: u32, services: u32, replicas: u32) {
-    let mut leader = Leader::of(boards);
-    let (empty, boards_alone, began) = (resident(), leader.state.clone(), Instant::now());
+fn measure_plain(size: &str, nodes: u32, services: u32, replicas: u32) {
+    let mut leader = Leader::of(nodes);
+    let (empty, nodes_alone, began) = (resident(), leader.state.clone(), Instant::now());
     leader.create(services, replicas, |_| {});
     println!("{size}-place|{:.2}|ms", leader.planned);
     println!("{size}-apply|{:.2}|ms", began.elapsed().as_secs_f64() * 1e3);
@@ -103,11 +103,11 @@ fn measure_plain(size: &str, boards: u32, services: u32, replicas: u32) {
         let bytes = (resident() - empty) / placed;
         println!("{size}-rss|{bytes}|bytes");
     }
-    leader.lose_a_board(size);
+    leader.lose_a_node(size);
     if size == LARGE {
         leader.planner = Planner::default();
         let (tasks, with_tasks) = (leader.state.tasks().len(), HEAP.0.load(Relaxed));
-        leader.state = boards_alone;
+        leader.state = nodes_alone;
         let bytes = (with_tasks - HEAP.0.load(Relaxed)) / tasks;
         println!("{size}-state|{bytes}|bytes");
     }
@@ -132,8 +132,8 @@ fn spread_over_racks(spec: &mut ServiceSpec) {
 }
 
 impl Leader {
-    fn of(boards: u32) -> Self {
-        let (mut leader, first) = (Self::default(), board(1));
+    fn of(nodes: u32) -> Self {
+        let (mut leader, first) = (Self::default(), node(1));
         (leader.heard.leader, leader.heard.voters) = (first.id, [first.id].into());
         let cluster = Cluster {
             id: ClusterId::from_random(1),
@@ -164,7 +164,7 @@ impl Leader {
             Command::Bootstrap { cluster: Box::new(cluster), node: first },
             Command::CreateNetwork { id: NetworkId::from_random(1), spec: Box::new(ingress) },
         ]);
-        leader.apply((2..=boards).map(board).map(Command::AdmitNode).collect());
+        leader.apply((2..=nodes).map(node).map(Command::AdmitNode).collect());
         leader.pass_a_minute();
         leader.pass_a_minute();
         leader
@@ -244,7 +244,7 @@ impl Leader {
         self.pass_a_minute();
     }
 
-    fn lose_a_board(&mut self, size: &str) {
+    fn lose_a_node(&mut self, size: &str) {
         self.heard.contacts.pop_last();
         self.planned = 0.0;
         assert!(self.step(), "the failure is detected");
@@ -252,7 +252,7 @@ impl Leader {
     }
 }
 
-fn board(number: u32) -> Box<NodeAdmission> {
+fn node(number: u32) -> Box<NodeAdmission> {
     let mut key = [0; 32];
     key[..4].copy_from_slice(&number.to_le_bytes());
     Box::new(NodeAdmission {

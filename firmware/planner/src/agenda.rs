@@ -78,7 +78,7 @@ impl Agenda {
     }
 
     /// Records changes to nodes or their liveness.
-    pub(crate) fn note_boards(&mut self, nodes: &BTreeSet<NodeId>, state: &ClusterState) {
+    pub(crate) fn note_nodes(&mut self, nodes: &BTreeSet<NodeId>, state: &ClusterState) {
         if nodes.is_empty() {
             return;
         }

@@ -97,8 +97,8 @@ fn taken_subnets(state: &ClusterState) -> Vec<Subnet> {
     let networks = state.networks().values().flat_map(|network| {
         network.subnets.iter().copied().chain(network.spec.subnets.iter().map(|spec| spec.subnet))
     });
-    let boards = state.nodes().values().flat_map(|node| node.description.networks.iter().copied());
-    networks.chain(boards).collect()
+    let nodes = state.nodes().values().flat_map(|node| node.description.networks.iter().copied());
+    networks.chain(nodes).collect()
 }
 
 /// The requested subnet of an address family.

@@ -237,7 +237,7 @@ fn gate(state: &ClusterState, task: &Task) -> Option<Gate> {
     // A service on the host network reaches its companions at their published ports. Such a stack
     // is never rolled back without consent.
     if !own.endpoint.ports.is_empty()
-        && services.iter().any(|it| it.spec.task.network() == ContainerNetwork::Board)
+        && services.iter().any(|it| it.spec.task.network() == ContainerNetwork::Host)
     {
         return None;
     }

@@ -127,14 +127,14 @@ impl Planner {
         let changes = Changes::between(&before, state);
         let leaving = heard.contacts.iter().filter(|(_, contact)| contact.is_leaving);
         let leaving: BTreeSet<NodeId> = leaving.map(|(node, _)| *node).collect();
-        let mut boards = &leaving ^ &self.leaving;
-        boards.extend(changes.nodes.iter().map(|change| change.object().id));
+        let mut nodes = &leaving ^ &self.leaving;
+        nodes.extend(changes.nodes.iter().map(|change| change.object().id));
         let judged = verdicts.iter().filter(|(node, it)| self.verdicts.get(node) != Some(it));
-        boards.extend(judged.map(|(node, _)| *node));
+        nodes.extend(judged.map(|(node, _)| *node));
         (self.verdicts, self.leaving, self.now) = (verdicts, leaving, now);
 
         let mut may_have_room =
-            !boards.is_empty() || !changes.tasks.is_empty() || before.attached_containers() != state.attached_containers();
+            !nodes.is_empty() || !changes.tasks.is_empty() || before.attached_containers() != state.attached_containers();
         for change in &changes.services {
             may_have_room |= self.agenda.note_service(change);
         }
@@ -144,7 +144,7 @@ impl Planner {
             }
             self.agenda.note_task(change, [&before, state]);
         }
-        self.agenda.note_boards(&boards, state);
+        self.agenda.note_nodes(&nodes, state);
         self.agenda.note_volumes([&before, state]);
         if before.images() != state.images() {
             self.agenda.add_prefetches(state);

@@ -28,14 +28,14 @@ impl Grouping {
         let mut sorted: Vec<_> = nodes.map(labels_of).zip(0..).collect();
         sorted.sort_unstable();
         let mut grouping = Self {
-            order: sorted.iter().map(|(_, board)| *board).collect(),
+            order: sorted.iter().map(|(_, node_info)| *node_info).collect(),
             positions: vec![0; sorted.len()],
             ends: Vec::new(),
             groups: vec![0; sorted.len() * preferences.len()],
             preferences: preferences.len(),
         };
         let (mut groups, mut before) = (Vec::new(), &Vec::new());
-        for (position, (labels, board)) in sorted.iter().enumerate() {
+        for (position, (labels, node_info)) in sorted.iter().enumerate() {
             groups.truncate(
                 labels.iter().zip(before).take_while(|(one, other)| one == other).count(),
             );
@@ -45,16 +45,16 @@ impl Grouping {
             });
             for (level, group) in groups.iter().enumerate() {
                 grouping.ends[*group][1] = position;
-                grouping.groups[board * preferences.len() + level] = *group;
+                grouping.groups[node_info * preferences.len() + level] = *group;
             }
-            (grouping.positions[*board], before) = (position, labels);
+            (grouping.positions[*node_info], before) = (position, labels);
         }
         grouping
     }
 
     /// A node's groups, in preference order.
-    pub(crate) fn of(&self, board: usize) -> &[usize] {
-        &self.groups[board * self.preferences..][..self.preferences]
+    pub(crate) fn of(&self, node_info: usize) -> &[usize] {
+        &self.groups[node_info * self.preferences..][..self.preferences]
     }
 }
 

@@ -105,7 +105,7 @@ fn backend(state: &ClusterState, route: &Route) -> ServiceId {
 fn port_owner(state: &ClusterState, number: u16) -> Option<&Service> {
     let services = state.services().values().map(|service| &**service);
     services.filter(|service| service.id != PROXY_SERVICE).find(|service| {
-        let is_on_host = service.spec.task.network() == ContainerNetwork::Board;
+        let is_on_host = service.spec.task.network() == ContainerNetwork::Host;
         service.spec.endpoint.ports.iter().chain(&service.endpoint.ports).any(|port| {
             port.protocol == PortProtocol::Tcp
                 && (port.published == number || (is_on_host && port.target == number))

@@ -18,7 +18,7 @@ use crate::{
     draft::Draft,
     plan::Subject,
     timing::DEAD_AFTER,
-    view::{Board, View},
+    view::{NodeInfo, View},
 };
 
 /// The target number of voters for a number of eligible nodes.
@@ -61,10 +61,10 @@ pub(crate) fn set_roles(view: &View<'_>, draft: &mut Draft<'_>) {
     if view.heard.voters.is_empty() {
         return;
     }
-    for board in &view.boards {
-        let id = board.node.id;
+    for node_info in &view.nodes {
+        let id = node_info.node.id;
         let role = if view.heard.voters.contains(&id) { Role::Manager } else { Role::Worker };
-        if board.node.role != role {
+        if node_info.node.role != role {
             draft.last_command(Command::SetNodeRole { id, role });
         }
     }
@@ -81,8 +81,8 @@ pub(crate) fn choose_voters(view: &View<'_>, draft: &mut Draft<'_>) -> Option<BT
         return None;
     }
     let names = |ids: &mut dyn Iterator<Item = &NodeId>| -> Vec<String> {
-        ids.map(|id| match view.board(*id) {
-            Some(board) => board.name().to_owned(),
+        ids.map(|id| match view.node(*id) {
+            Some(node_info) => node_info.name().to_owned(),
             None => id.to_string(),
         })
         .collect()
@@ -101,17 +101,17 @@ pub(crate) fn choose_voters(view: &View<'_>, draft: &mut Draft<'_>) -> Option<BT
 fn choose(view: &View<'_>, draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
     let current = &view.heard.voters;
     let (mut witnesses, mut candidates): (Vec<_>, Vec<_>) =
-        view.boards.iter().partition(|board| board.node.description.is_witness);
-    witnesses.retain(|board| is_eligible(board, current.contains(&board.id)));
-    let nodes = candidates.iter().filter(|board| is_eligible(board, current.contains(&board.id)));
+        view.nodes.iter().partition(|node_info| node_info.node.description.is_witness);
+    witnesses.retain(|node_info| is_eligible(node_info, current.contains(&node_info.id)));
+    let nodes = candidates.iter().filter(|node_info| is_eligible(node_info, current.contains(&node_info.id)));
     if nodes.count() >= 2 {
-        candidates.extend(witnesses.into_iter().min_by_key(|board| preference(view, board)));
+        candidates.extend(witnesses.into_iter().min_by_key(|node_info| preference(view, node_info)));
     }
-    let managers = candidates.iter().filter(|board| is_pinned_manager(board)).count();
-    let could = candidates.iter().filter(|board| may_vote(board.node));
+    let managers = candidates.iter().filter(|node_info| is_pinned_manager(node_info)).count();
+    let could = candidates.iter().filter(|node_info| may_vote(node_info.node));
     let (could, alive) = (could.clone().count(), could.filter(|it| !is_dead(it, draft)).count());
-    candidates.retain(|board| is_eligible(board, current.contains(&board.node.id)));
-    candidates.sort_by_cached_key(|board| preference(view, board));
+    candidates.retain(|node_info| is_eligible(node_info, current.contains(&node_info.node.id)));
+    candidates.sort_by_cached_key(|node_info| preference(view, node_info));
     let wanted = target(alive).max(target(could).min(3)).max(managers);
     let wanted = if wanted % 2 == 0 { wanted + 1 } else { wanted };
     let mut count = wanted.min(candidates.len());
@@ -120,11 +120,11 @@ fn choose(view: &View<'_>, draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
         count = count.saturating_sub(1);
     }
     candidates.truncate(count.max(1));
-    candidates.iter().map(|board| board.node.id).collect()
+    candidates.iter().map(|node_info| node_info.node.id).collect()
 }
 
-fn is_pinned_manager(board: &Board<'_>) -> bool {
-    board.node.spec.role == Some(Role::Manager) && board.state == NodeState::Ready
+fn is_pinned_manager(node_info: &NodeInfo<'_>) -> bool {
+    node_info.node.spec.role == Some(Role::Manager) && node_info.state == NodeState::Ready
 }
 
 /// Pinned workers and nodes that have left never vote.
@@ -133,26 +133,26 @@ fn may_vote(node: &Node) -> bool {
 }
 
 /// Whether a node has been down for too long to be expected back.
-fn is_dead(board: &Board<'_>, draft: &mut Draft<'_>) -> bool {
-    let status = &board.node.status;
-    board.state == NodeState::Down
+fn is_dead(node_info: &NodeInfo<'_>, draft: &mut Draft<'_>) -> bool {
+    let status = &node_info.node.status;
+    node_info.state == NodeState::Down
         && status.state == NodeState::Down
         && draft.has_elapsed(status.since, DEAD_AFTER)
 }
 
 /// A non-voter must be ready to be promoted.
-fn is_eligible(board: &Board<'_>, is_voter: bool) -> bool {
-    may_vote(board.node) && (is_voter || (board.state == NodeState::Ready && !board.is_leaving))
+fn is_eligible(node_info: &NodeInfo<'_>, is_voter: bool) -> bool {
+    may_vote(node_info.node) && (is_voter || (node_info.state == NodeState::Ready && !node_info.is_leaving))
 }
 
 /// The sort key for voters, lowest first: pinned, leader, ready, already voting, not drained,
 /// oldest member.
-fn preference(view: &View<'_>, board: &Board<'_>) -> impl Ord + use<> {
-    let node: &Node = board.node;
+fn preference(view: &View<'_>, node_info: &NodeInfo<'_>) -> impl Ord + use<> {
+    let node: &Node = node_info.node;
     (
-        !is_pinned_manager(board),
+        !is_pinned_manager(node_info),
         node.id != view.heard.leader,
-        board.state != NodeState::Ready,
+        node_info.state != NodeState::Ready,
         !view.heard.voters.contains(&node.id),
         node.spec.availability != bramble_cluster::Availability::Active,
         node.created_at,
@@ -165,7 +165,7 @@ fn preference(view: &View<'_>, board: &Board<'_>) -> impl Ord + use<> {
 fn is_safe(view: &View<'_>, current: &BTreeSet<NodeId>, chosen: &BTreeSet<NodeId>) -> bool {
     let is_there = |id: &&NodeId| {
         **id == view.heard.leader
-            || view.board(**id).is_some_and(|board| board.state == NodeState::Ready)
+            || view.node(**id).is_some_and(|node_info| node_info.state == NodeState::Ready)
             // A departing node still votes on its own removal.
             || view.heard.contacts.get(*id).is_some_and(|contact| contact.is_connected)
     };

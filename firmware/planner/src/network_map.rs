@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
     ClientCredential, Changes, Cluster, ClusterState, ContainerNetwork, DesiredState, Digest, Feature,
-    Generation, AttachedContainer, MappedAuthority, MappedBoard, MappedEndpoint, MappedAttachedContainer, MappedNetwork,
+    Generation, AttachedContainer, MappedAuthority, MappedNode, MappedEndpoint, MappedAttachedContainer, MappedNetwork,
     MappedTask, NetworkId, NetworkMap, Node, NodeState, Service, ServiceSpec, Task, TaskState,
     template::Context,
 };
 
 use crate::{
-    allocator::addresses::{overlay_attachments, places_of_boards},
+    allocator::addresses::{overlay_attachments, places_of_nodes},
     ingress,
     references::References,
 };
@@ -34,10 +34,10 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
         (network.id, mapped)
     });
     // A node that left may have rejoined with a new ID at the same address.
-    let boards = state.task_nodes().filter(|node| !node.has_left);
+    let nodes = state.task_nodes().filter(|node| !node.has_left);
     NetworkMap {
         generation: Generation { term, version: state.version() },
-        boards: boards.map(|node| (node.id, board(state, node))).collect(),
+        nodes: nodes.map(|node| (node.id, mapped_node(state, node))).collect(),
         services: state.services().values().map(|it| (it.id, it.spec.name.clone())).collect(),
         tasks: tasks.collect(),
         credentials: credentials.collect(),
@@ -88,10 +88,10 @@ fn images(state: &ClusterState, service: &Service) -> BTreeSet<Digest> {
     References::of_service(service).images(state)
 }
 
-fn board(state: &ClusterState, node: &Node) -> MappedBoard {
+fn mapped_node(state: &ClusterState, node: &Node) -> MappedNode {
     let ingress = state.ingress().and_then(|network| network.subnets.first());
-    let ip = ingress.filter(|it| (1..=places_of_boards(**it)).contains(&node.number.into()));
-    MappedBoard {
+    let ip = ingress.filter(|it| (1..=places_of_nodes(**it)).contains(&node.number.into()));
+    MappedNode {
         hostname: node.description.hostname.clone(),
         addresses: node.description.addresses.clone(),
         is_ready: node.status.state == NodeState::Ready,

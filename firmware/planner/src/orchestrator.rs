@@ -122,24 +122,24 @@ fn release_networks(view: &View<'_>, node: NodeId, draft: &mut Draft<'_>) {
 
 /// Orphans the containers of nodes that have been down too long to be expected back.
 fn orphan_lost(view: &View<'_>, draft: &mut Draft<'_>) {
-    for board in &view.boards {
-        let status = &board.node.status;
+    for node_info in &view.nodes {
+        let status = &node_info.node.status;
         // A node that this plan marks down is evaluated by the next plan.
-        if board.state != NodeState::Down || status.state != NodeState::Down {
+        if node_info.state != NodeState::Down || status.state != NodeState::Down {
             continue;
         }
         if !draft.has_elapsed(status.since, ORPHAN_AFTER) {
-            release_networks(view, board.id, draft);
+            release_networks(view, node_info.id, draft);
             continue;
         }
-        let attached_containers = view.state.attached_containers().values().filter(|attached| attached.node == board.node.id);
+        let attached_containers = view.state.attached_containers().values().filter(|attached| attached.node == node_info.node.id);
         attached_containers.for_each(|attached| draft.command(Command::RemoveAttachedContainer { id: attached.id }));
-        let lost = view.state.tasks_on(board.node.id);
+        let lost = view.state.tasks_on(node_info.node.id);
         for task in lost.filter(|task| !task.status.state.is_terminal()) {
             if view.state.is_kept_by_volume(task) {
                 continue;
             }
-            let message = format!("{} has been down for a day", board.name());
+            let message = format!("{} has been down for a day", node_info.name());
             draft.reason(Subject::Task(task.id), format!("orphaned: {message}"));
             draft.command(Command::OrphanTask { id: task.id, message });
         }

@@ -15,7 +15,7 @@ pub use self::orders::OrderFeed;
 use crate::{
     draft::Draft,
     scheduler::filter,
-    view::{Board, View, host_ports},
+    view::{NodeInfo, View, host_ports},
     volumes::replication::secondaries,
 };
 
@@ -70,11 +70,11 @@ fn spares(
     }
     let claims = &view.tally.service(service.id).claims;
     let has_copy =
-        |node: &Board<'_>| claims.contains_key(&node.id) || holds(state, spec, image, node.id);
-    let has_failed = |node: &Board<'_>| {
+        |node: &NodeInfo<'_>| claims.contains_key(&node.id) || holds(state, spec, image, node.id);
+    let has_failed = |node: &NodeInfo<'_>| {
         current(service, node.id).is_some_and(|it| matches!(it.state, PrefetchState::Failed(_)))
     };
-    let eligible = view.boards.iter().filter(|node| is_eligible(node, spec));
+    let eligible = view.nodes.iter().filter(|node| is_eligible(node, spec));
     let is_pulled = image.named_at == Timestamp::default();
     let purpose = if is_pulled { PrefetchPurpose::PulledSpare } else { PrefetchPurpose::UserSpare };
     // A service with a replicated volume can fail over only to the node of the second copy.
@@ -104,7 +104,7 @@ fn spares(
 }
 
 /// Whether a node could run a task, regardless of what else it runs.
-fn is_eligible(node: &Board<'_>, spec: &TaskSpec) -> bool {
+fn is_eligible(node: &NodeInfo<'_>, spec: &TaskSpec) -> bool {
     let total = node.node.description.resources;
     node.is_open()
         && filter::can_host(node, spec)
@@ -114,7 +114,7 @@ fn is_eligible(node: &Board<'_>, spec: &TaskSpec) -> bool {
 }
 
 /// Whether the reservations and host ports of one more task are available on a node.
-fn has_room(node: &Board<'_>, service: &Service) -> bool {
+fn has_room(node: &NodeInfo<'_>, service: &Service) -> bool {
     let (free, needs) = (node.free(), &service.spec.task.resources);
     needs.reserved_memory_bytes <= free.memory_bytes
         && needs.reserved_nano_cpus <= free.nano_cpus

@@ -54,7 +54,7 @@ pub fn restart_after(rule: RestartRule, run: &EndedRun) -> Option<Duration> {
 }
 
 /// Whether a container starts at boot. `ran` is whether it was running when the node went down.
-pub fn starts_with_board(rule: RestartRule, run: &EndedRun, ran: bool) -> bool {
+pub fn starts_with_node(rule: RestartRule, run: &EndedRun, ran: bool) -> bool {
     match rule {
         RestartRule::No => false,
         RestartRule::Always => true,
@@ -121,7 +121,7 @@ mod tests {
             (RestartRule::UnlessStopped, [true, false]),
         ] {
             let starts =
-                [starts_with_board(rule, &ran, true), starts_with_board(rule, &stopped, false)];
+                [starts_with_node(rule, &ran, true), starts_with_node(rule, &stopped, false)];
             assert_eq!(starts, expected, "{rule:?}");
         }
     }

@@ -189,12 +189,12 @@ fn create<'a>(
             TaskCause::Updated => " is recreated on ",
             TaskCause::Moved | TaskCause::Balanced => " moves to ",
         };
-        let board = &view.boards[index];
-        let is_left = view.state.data_node(service, request.slot).is_some_and(|it| it != board.id);
+        let node_info = &view.nodes[index];
+        let is_left = view.state.data_node(service, request.slot).is_some_and(|it| it != node_info.id);
         let source = is_left.then(|| view.volumes.sources(service, spec, request.slot).pop());
         let without =
             source.flatten().map(|it| format!(" without the data of its volume {}", it.name));
-        let text = [&name, what, board.name(), &without.unwrap_or_default()].concat();
+        let text = [&name, what, node_info.name(), &without.unwrap_or_default()].concat();
         draft.reason(Subject::Task(id), text);
         return;
     }
@@ -275,7 +275,7 @@ impl<'a> Search<'a> {
             location.preferred.push(holders);
             index = self.find(view, demand, &location).map_err(Wait::Blocked)?;
         }
-        let node = view.boards[index].node.id;
+        let node = view.nodes[index].node.id;
         if let Some(nodes) = group.filter(|nodes| !nodes.contains(&node)) {
             return Err(Wait::Blocked(self.explain_group(view, demand, &nodes)));
         }
@@ -291,10 +291,10 @@ impl<'a> Search<'a> {
         nodes: &BTreeSet<NodeId>,
     ) -> String {
         let objections =
-            nodes.iter().filter_map(|node| index_of(&view.boards, *node)).map(|index| {
-                let reason = demand.objection(&view.boards, index, &self.task_counts);
+            nodes.iter().filter_map(|node| index_of(&view.nodes, *node)).map(|index| {
+                let reason = demand.objection(&view.nodes, index, &self.task_counts);
                 let reason = reason.as_deref().unwrap_or("its data is on another node");
-                format!("{} ({reason})", view.boards[index].name())
+                format!("{} ({reason})", view.nodes[index].name())
             });
         let objections = Vec::from_iter(objections).join(", ");
         format!("cannot run with the services that share its network on {objections}")
@@ -306,9 +306,9 @@ impl<'a> Search<'a> {
         demand: &Demand<'a>,
         location: &Location,
     ) -> Result<usize, String> {
-        let (boards, counts) = (&view.boards, &self.task_counts);
+        let (nodes, counts) = (&view.nodes, &self.task_counts);
         if let Slot::Node(node) = demand.slot {
-            let own = index_of(boards, node).filter(|index| demand.fits(boards, *index, counts));
+            let own = index_of(nodes, node).filter(|index| demand.fits(nodes, *index, counts));
             return own.ok_or_else(|| demand.explain(view, counts));
         }
         if let Some(found) = near_data::find(view, demand, counts, location) {
@@ -317,7 +317,7 @@ impl<'a> Search<'a> {
         // Usually only one task is missing, so sorting the nodes does not pay off.
         if self.candidates.is_none() && counts.added.is_empty() {
             let spread = rank::spread(view, &demand.spec.placement, &counts.claims);
-            if let Some(best) = spread.best(boards, demand, counts) {
+            if let Some(best) = spread.best(nodes, demand, counts) {
                 return Ok(best);
             }
         }
@@ -331,10 +331,10 @@ impl<'a> Search<'a> {
 
     /// Accounts for a task that was placed on a node.
     fn take(&mut self, view: &mut View<'_>, demand: &Demand<'_>, index: usize) -> NodeId {
-        view.boards[index].take(demand.service, &demand.spec.resources);
+        view.nodes[index].take(demand.service, &demand.spec.resources);
         view.placed += 1;
         if view.volumes.is_tracked() {
-            let node = view.boards[index].node;
+            let node = view.nodes[index].node;
             for source in view.volumes.sources(demand.service, demand.spec, demand.slot) {
                 let user =
                     VolumeUser { service: demand.service.spec.name.clone(), slot: demand.slot };
@@ -346,7 +346,7 @@ impl<'a> Search<'a> {
         if let Some(candidates) = &mut self.candidates {
             candidates.count(index);
         }
-        view.boards[index].node.id
+        view.nodes[index].node.id
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct View<'a> {
     pub(crate) heard: &'a Heard,
     pub(crate) now: Timestamp,
     /// The nodes, sorted by ID.
-    pub(crate) boards: Vec<Board<'a>>,
+    pub(crate) nodes: Vec<NodeInfo<'a>>,
     /// The counts of all tasks.
     pub(crate) tally: Cow<'a, Tally>,
     /// The tasks being planned, by service ID.
@@ -47,7 +47,7 @@ pub(crate) struct View<'a> {
 
 /// A node and its remaining resources.
 #[derive(Debug)]
-pub(crate) struct Board<'a> {
+pub(crate) struct NodeInfo<'a> {
     /// A copy of the node's ID, which avoids pointer chasing in searches.
     pub(crate) id: NodeId,
     pub(crate) node: &'a Node,
@@ -93,7 +93,7 @@ impl<'a> View<'a> {
         now: Timestamp,
         (tally, groups): (Cow<'a, Tally>, Vec<Group<'a>>),
     ) -> Self {
-        let board = |node: &'a Node| Board {
+        let node_info = |node: &'a Node| NodeInfo {
             id: node.id,
             node,
             state: verdicts.get(&node.id).copied().unwrap_or(node.status.state),
@@ -103,18 +103,18 @@ impl<'a> View<'a> {
             ports: BTreeSet::new(),
             cluster: state,
         };
-        let mut boards: Vec<Board<'a>> = state.nodes().values().map(|node| board(node)).collect();
+        let mut nodes: Vec<NodeInfo<'a>> = state.nodes().values().map(|node| node_info(node)).collect();
         for service in state.services().values().filter(|it| host_ports(it).next().is_some()) {
             let tasks = tally.service(service.id);
             for node in tasks.claims.keys().chain(tasks.ending.keys()) {
-                if let Some(index) = index_of(&boards, *node) {
-                    boards[index].ports.extend(host_ports(service));
+                if let Some(index) = index_of(&nodes, *node) {
+                    nodes[index].ports.extend(host_ports(service));
                 }
             }
         }
         let (addresses, groupings) = (Addresses::new(state), RefCell::default());
         let volumes = state.volumes().clone();
-        Self { state, heard, now, boards, tally, groups, addresses, placed: 0, volumes, groupings }
+        Self { state, heard, now, nodes, tally, groups, addresses, placed: 0, volumes, groupings }
     }
 
     /// Groups the nodes by spread preferences.
@@ -123,7 +123,7 @@ impl<'a> View<'a> {
         if let Some((_, grouping)) = known.iter().find(|(other, _)| other == preferences) {
             return Rc::clone(grouping);
         }
-        let grouping = Rc::new(Grouping::new(self.boards.iter().map(|it| it.node), preferences));
+        let grouping = Rc::new(Grouping::new(self.nodes.iter().map(|it| it.node), preferences));
         known.truncate(GROUPINGS - 1);
         known.insert(0, (preferences.to_vec(), Rc::clone(&grouping)));
         grouping
@@ -136,13 +136,13 @@ impl<'a> View<'a> {
     }
 
     /// Looks up a node.
-    pub(crate) fn board(&self, node: NodeId) -> Option<&Board<'a>> {
-        self.boards.get(index_of(&self.boards, node)?)
+    pub(crate) fn node(&self, node: NodeId) -> Option<&NodeInfo<'a>> {
+        self.nodes.get(index_of(&self.nodes, node)?)
     }
 
     /// A task's assigned node, if any.
-    pub(crate) fn board_of(&self, task: &Task) -> Option<&Board<'a>> {
-        self.board(task.node?)
+    pub(crate) fn node_of(&self, task: &Task) -> Option<&NodeInfo<'a>> {
+        self.node(task.node?)
     }
 
     /// Whether a task may be replaced because its node is lost.
@@ -155,14 +155,14 @@ impl<'a> View<'a> {
     ///   the node until then, and the node needs that long to stop such tasks.
     pub(crate) fn is_lost(&self, task: &Task, draft: &mut Draft<'_>) -> bool {
         let Some(node) = task.node else { return false };
-        let Some(board) = self.board(node) else { return true };
-        if board.state != NodeState::Down || self.state.is_kept_by_volume(task) {
+        let Some(node_info) = self.node(node) else { return true };
+        if node_info.state != NodeState::Down || self.state.is_kept_by_volume(task) {
             return false;
         }
         if task.spec.on_partition != OnPartition::Stop {
             return true;
         }
-        let is_agreed = board.node.status.state == NodeState::Down;
+        let is_agreed = node_info.node.status.state == NodeState::Down;
         is_agreed && draft.is_due(self.heard.leading_since + DOWN_AFTER)
     }
 
@@ -184,8 +184,8 @@ impl<'a> View<'a> {
             Slot::Node(node) => Some(node),
             Slot::Replica(_) => self.state.required_node(service, slot).map(|node| node.id),
         };
-        let board = only.and_then(|node| self.board(node));
-        board.is_some_and(|board| board.state != NodeState::Ready)
+        let node_info = only.and_then(|node| self.node(node));
+        node_info.is_some_and(|node_info| node_info.state != NodeState::Ready)
     }
 
     /// Whether nothing runs in a slot any more, so that it may be filled. `tasks` are all of its tasks.
@@ -199,7 +199,7 @@ impl<'a> View<'a> {
     }
 }
 
-impl Board<'_> {
+impl NodeInfo<'_> {
     /// Whether the node accepts tasks, regardless of their requirements.
     pub(crate) fn is_open(&self) -> bool {
         self.state == NodeState::Ready
@@ -253,8 +253,8 @@ impl<'a> Group<'a> {
 }
 
 /// The index of a node.
-pub(crate) fn index_of(boards: &[Board<'_>], node: NodeId) -> Option<usize> {
-    boards.binary_search_by_key(&node, |board| board.id).ok()
+pub(crate) fn index_of(nodes: &[NodeInfo<'_>], node: NodeId) -> Option<usize> {
+    nodes.binary_search_by_key(&node, |node_info| node_info.id).ok()
 }
 
 /// The host ports that each of the service's tasks occupies.
@@ -269,8 +269,8 @@ pub(crate) fn host_ports(service: &Service) -> impl Iterator<Item = (u16, PortPr
 pub(crate) fn slot_name(view: &View<'_>, service_name: &str, slot: Slot) -> String {
     match slot {
         Slot::Replica(number) => format!("{service_name}.{number}"),
-        Slot::Node(node) => match view.board(node) {
-            Some(board) => format!("{service_name} on {}", board.name()),
+        Slot::Node(node) => match view.node(node) {
+            Some(node_info) => format!("{service_name} on {}", node_info.name()),
             None => format!("{service_name} on {node}"),
         },
     }

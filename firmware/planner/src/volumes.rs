@@ -59,7 +59,7 @@ pub(crate) fn must_stop(view: &View<'_>, task: &Task) -> bool {
             })
         });
     // A task on a node that is down is either lost or waits for that node.
-    is_misplaced && view.board_of(task).is_some_and(|board| board.state != NodeState::Down)
+    is_misplaced && view.node_of(task).is_some_and(|node_info| node_info.state != NodeState::Down)
 }
 
 /// The name of a task's first volume or bind mount that holds node-local data.

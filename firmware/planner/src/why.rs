@@ -2,7 +2,7 @@
 //!
 //! Most derive from the current state. The leader keeps past reasons as [`Decision`]s.
 
-mod board;
+mod node;
 mod service;
 mod task;
 pub(crate) mod words;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bramble_cluster::{ClusterState, NodeId, Slot, Task, TaskCause, Timestamp};
 
-pub use self::{board::why_board, service::why_service, task::why_task};
+pub use self::{node::why_node, service::why_service, task::why_task};
 use crate::plan::{Reason, Subject};
 
 /// The window after a node's failure in which task moves are attributed to it.

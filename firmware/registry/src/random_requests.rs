@@ -59,7 +59,7 @@ fn no_request_sequence_causes_a_server_error() {
                 let path = place.replace("{digest}", DIGEST).replace("{upload}", &upload);
                 let request = Request::builder().method(method).uri(format!("/v2/{path}"));
                 let request = request.header(name, value).body(Body::from(body));
-                let answer = world.board(1).request(request.expect("a request")).await;
+                let answer = world.node(1).request(request.expect("a request")).await;
                 if answer.status >= 500 {
                     let body = String::from_utf8_lossy(&answer.body).into_owned();
                     return Err(TestCaseError::fail(format!("{method} {path}: {body}")));

@@ -24,8 +24,8 @@ fn long_digest(bytes: &[u8]) -> String {
 struct Registry(Client);
 
 impl Registry {
-    fn new(world: &World, board: u8) -> Self {
-        Self(world.board(board))
+    fn new(world: &World, node: u8) -> Self {
+        Self(world.node(node))
     }
 
     async fn send(
@@ -442,21 +442,21 @@ async fn push_image(registry: &Registry, repository: &str, tag: &str, content: &
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_pushed_image_is_a_cluster_image() {
     let world = World::with_routes(1, &[crate::routes]);
-    let (registry, board) = (Registry::new(&world, 1), world.board(1));
+    let (registry, node) = (Registry::new(&world, 1), world.node(1));
     let pushed = push_image(&registry, "team/app", "1", "one").await;
     assert_eq!((pushed.status, pushed.headers.contains_key("warning")), (201, false));
-    let images = board.get("/images/json").await.json();
+    let images = node.get("/images/json").await.json();
     assert_eq!(images[0]["RepoTags"], json!(["localhost:5000/team/app:1"]));
     assert_eq!(images[0]["Id"], header(&pushed, "docker-content-digest"));
     for host in ["localhost:5000", "board1.local:5000", "10.0.0.1:7500"] {
         let path = format!("/images/{host}/team/app:1/json");
-        assert_eq!(board.get(&path).await.json()["Config"]["Cmd"], json!(["/file"]), "{host}");
+        assert_eq!(node.get(&path).await.json()["Config"]["Cmd"], json!(["/file"]), "{host}");
     }
     // After the tag moves, the older image is still available by digest.
     let older = header(&pushed, "docker-content-digest");
     push_image(&registry, "team/app", "1", "two").await;
     assert_eq!(registry.status("GET", &format!("/v2/team/app/manifests/{older}")).await, 200);
-    let dangling = board.get("/images/json?filters=%7B%22dangling%22%3A%5B%22true%22%5D%7D").await;
+    let dangling = node.get("/images/json?filters=%7B%22dangling%22%3A%5B%22true%22%5D%7D").await;
     assert_eq!(dangling.json()[0]["Id"], older);
     // An image that cannot run is still stored, with a warning to the client.
     let broken = json!({
@@ -467,14 +467,14 @@ async fn a_pushed_image_is_a_cluster_image() {
     let pushed = registry.put("a", "broken", MANIFEST, &broken).await;
     assert_eq!(pushed.status, 201);
     assert!(header(&pushed, "warning").starts_with("299 - \"no node can run this image"));
-    assert_eq!(board.get("/images/localhost:5000/a:broken/json").await.status, 404);
+    assert_eq!(node.get("/images/localhost:5000/a:broken/json").await.status, 404);
 }
 
 #[tokio::test]
 async fn every_node_serves_all_images() {
     let world = World::with_routes(3, &[crate::routes]);
     let _directories = world.give_disks(3);
-    let [one, two, three] = [1, 2, 3].map(|board| Registry::new(&world, board));
+    let [one, two, three] = [1, 2, 3].map(|node| Registry::new(&world, node));
     assert_eq!(push_image(&one, "app", "1", "one").await.status, 201);
     let given = two.get("/v2/app/manifests/1").await;
     assert_eq!(given.status, 200);

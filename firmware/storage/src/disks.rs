@@ -94,7 +94,7 @@ impl Disks {
             let map = Arc::clone(&maps.borrow_and_update());
             let mut own = map.volumes.values().filter(|volume| volume.node == self.node.0);
             let has_disk_volumes = own.any(|it| it.copy.is_mount && !it.copy.is_shared);
-            let hostname = map.boards.get(&self.node.0).map(|node| node.hostname.clone());
+            let hostname = map.nodes.get(&self.node.0).map(|node| node.hostname.clone());
             let wanted = Wanted { hostname, disks: map.disks.clone(), has_disk_volumes };
             if map.generation != Default::default() && *self.wanted.borrow() != wanted {
                 self.wanted.send_replace(wanted);

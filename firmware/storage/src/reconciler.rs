@@ -63,14 +63,14 @@ impl Reconciler {
         let mut memory = Memory::default();
         loop {
             let map = Arc::clone(&maps.borrow_and_update());
-            if let Some(own) = map.boards.get(&self.disk.node) {
+            if let Some(own) = map.nodes.get(&self.disk.node) {
                 self.disk.hostname.clone_from(&own.hostname);
             }
             let pause = self.round(&map, &mut memory).await;
             warn(memory.warnings.clone());
             let pause = pause.or_else(|| directory.is_none().then_some(POLL_INTERVAL));
             let differs = |new: &Arc<NetworkMap>| {
-                (&new.volumes, &new.survey, &new.boards) != (&map.volumes, &map.survey, &map.boards)
+                (&new.volumes, &new.survey, &new.nodes) != (&map.volumes, &map.survey, &map.nodes)
             };
             tokio::select! {
                 true = async { maps.wait_for(differs).await.is_ok() } => {}

@@ -9,7 +9,7 @@ use bramble_control::{
 use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
 
-use crate::{events::board_name, offers::Offers, topics::Subject};
+use crate::{events::node_name, offers::Offers, topics::Subject};
 
 /// The size limit of a payload.
 const PAYLOAD_MAX: usize = 16;
@@ -131,7 +131,7 @@ async fn execute(
                 false => (Availability::Drain, "drained"),
             };
             nodes::set_availability(control, &id.to_string(), availability).await?;
-            format!("node {} is {result}", board_name(&state, Some(id)))
+            format!("node {} is {result}", node_name(&state, Some(id)))
         }
         Command::UpdateOs(id) => {
             offers.borrow().systems.get(&id).ok_or_else(no_offer)?;
@@ -174,7 +174,7 @@ mod tests {
         let (world, offers) = (World::new(2), watch::Sender::default());
         let send =
             async |subject, payload| publish(&world, &offers, subject, payload).await.unwrap();
-        let id = create(&world.board(1), &web()).await;
+        let id = create(&world.node(1), &web()).await;
         let spec = || world.state().service(id).unwrap().spec.clone();
         assert_eq!(send(Subject::Replicas(CLUSTER, id), "5").await, "scaling service web to 5");
         assert_eq!(spec().mode, ServiceMode::Replicated { replicas: 5 });
@@ -202,7 +202,7 @@ mod tests {
         let (world, offers) = (World::new(1), watch::Sender::default());
         let mut global = web();
         global["Mode"] = json!({"Global": {}});
-        let id = create(&world.board(1), &global).await;
+        let id = create(&world.node(1), &global).await;
         let before = world.state().version();
         for (subject, payload, expected) in [
             (Subject::Replicas(CLUSTER, id), "2", "is global and cannot be scaled"),

@@ -9,9 +9,9 @@ use serde_json::{Map, Value, json};
 use crate::{
     commands::{OFF, ON, PRESS},
     events::Event,
-    report::{BoardReport, CONDITIONS, NODE_STATES, bounded},
+    report::{NodeReport, CONDITIONS, NODE_STATES, bounded},
     topics::{
-        board_device, cluster_device, of_board, of_cluster, of_member, of_service, of_volume,
+        node_device, cluster_device, of_node, of_cluster, of_member, of_service, of_volume,
         service_device, volume_device,
     },
 };
@@ -70,7 +70,7 @@ impl Device {
 
     /// Builds the message. The device is available while any node in `told_by` is online.
     fn message(self, mut device: Value, told_by: impl IntoIterator<Item = NodeId>) -> Value {
-        let topic = |node| json!({"topic": of_board(node, "availability")});
+        let topic = |node| json!({"topic": of_node(node, "availability")});
         let availability: Vec<Value> = told_by.into_iter().map(topic).collect();
         device["identifiers"] = json!([self.id]);
         device["manufacturer"] = "Bramble".into();
@@ -86,8 +86,8 @@ impl Device {
 }
 
 /// The discovery message of a node.
-pub(crate) fn board(node: NodeId, report: &BoardReport, is_commanded: bool) -> Value {
-    let mut it = Device::new(board_device(node), of_board(node, "state"));
+pub(crate) fn node_config(node: NodeId, report: &NodeReport, is_commanded: bool) -> Value {
+    let mut it = Device::new(node_device(node), of_node(node, "state"));
     let flag = |class: &str, key: &str| {
         let template = format!("{{{{ 'ON' if value_json.{key} else 'OFF' }}}}");
         json!({"device_class": class, "entity_category": "diagnostic", "value_template": template})
@@ -132,7 +132,7 @@ pub(crate) fn board(node: NodeId, report: &BoardReport, is_commanded: bool) -> V
         "button",
         "reboot",
         "Restart",
-        reboots.then(|| button(of_board(node, "set/reboot"))),
+        reboots.then(|| button(of_node(node, "set/reboot"))),
     );
     if let Some(cluster) = report.cluster {
         let topic = of_member(cluster, node, "state");
@@ -226,13 +226,13 @@ pub(crate) fn service(
     is_commanded: bool,
 ) -> Value {
     let mut it = Device::new(service_device(service.id), of_service(id, service.id, "state"));
-    let boards = json!({
+    let nodes = json!({
         "device_class": "enum",
         "options": CONDITIONS,
         "json_attributes_topic": it.state.clone(),
         "json_attributes_template": "{{ {'boards': value_json.boards} | tojson }}",
     });
-    it.sensor("state", "State", boards);
+    it.sensor("state", "State", nodes);
     it.problems();
     it.sensor("running", "Running", json!({"state_class": "measurement"}));
     it.sensor("replicas", "Wanted", json!({"state_class": "measurement"}));
@@ -285,17 +285,17 @@ mod tests {
 
     use super::*;
     use crate::{
-        report::board_state,
+        report::node_state,
         sample::{CLUSTER, node},
     };
 
     fn entity<'device>(device: &'device Value, key: &str) -> &'device Value {
-        &device["components"][format!("{}_{key}", board_device(node(7)))]
+        &device["components"][format!("{}_{key}", node_device(node(7)))]
     }
 
     #[test]
     fn every_node_entity_reads_a_field_of_its_report() {
-        let mut report = BoardReport {
+        let mut report = NodeReport {
             hostname: "pi-1".to_owned(),
             problems: vec!["there is no network cable".to_owned()],
             backup_problems: vec!["overdue".to_owned()],
@@ -303,12 +303,12 @@ mod tests {
                 .into(),
             cluster: Some(CLUSTER),
             power: Some(Throttled::from_flags(1)),
-            ..BoardReport::default()
+            ..NodeReport::default()
         };
         report.sensor_readings.temperature_millicelsius = Some(48_500);
-        let (device, state) = (board(node(7), &report, false), board_state(&report));
+        let (device, state) = (node_config(node(7), &report, false), node_state(&report));
         assert_eq!(device["device"]["via_device"], cluster_device(CLUSTER));
-        assert_eq!(device["state_topic"], of_board(node(7), "state"));
+        assert_eq!(device["state_topic"], of_node(node(7), "state"));
         for (name, config) in device["components"].as_object().unwrap() {
             let Some(template) = config["value_template"].as_str() else { continue };
             if config.get("state_topic").is_some() {
@@ -326,15 +326,15 @@ mod tests {
 
     #[test]
     fn a_node_has_only_the_controls_that_it_accepts() {
-        let mut report = BoardReport { cluster: Some(CLUSTER), ..BoardReport::default() };
+        let mut report = NodeReport { cluster: Some(CLUSTER), ..NodeReport::default() };
         let nothing = |platform: &str| json!({"platform": platform});
-        assert_eq!(*entity(&board(node(7), &report, false), "takes_tasks"), nothing("switch"));
-        let machine = board(node(7), &report, true);
+        assert_eq!(*entity(&node_config(node(7), &report, false), "takes_tasks"), nothing("switch"));
+        let machine = node_config(node(7), &report, true);
         assert_eq!(*entity(&machine, "reboot"), nothing("button"));
         let topic = of_member(CLUSTER, node(7), "set/tasks");
         assert_eq!(entity(&machine, "takes_tasks")["command_topic"], topic);
         report.can_reboot = true;
-        let card = board(node(7), &report, true);
-        assert_eq!(entity(&card, "reboot")["command_topic"], of_board(node(7), "set/reboot"));
+        let card = node_config(node(7), &report, true);
+        assert_eq!(entity(&card, "reboot")["command_topic"], of_node(node(7), "set/reboot"));
     }
 }

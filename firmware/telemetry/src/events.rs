@@ -30,11 +30,11 @@ impl Event {
 /// The events between `before` and `after`, node events first.
 pub(crate) fn events_between(before: &ClusterState, after: &ClusterState) -> Vec<Event> {
     let changes = Changes::between(before, after);
-    let boards = changes.nodes.iter().filter_map(of_board);
-    boards.chain(changes.tasks.iter().filter_map(|change| of_task(after, change))).collect()
+    let nodes = changes.nodes.iter().filter_map(of_node);
+    nodes.chain(changes.tasks.iter().filter_map(|change| of_task(after, change))).collect()
 }
 
-fn of_board(change: &Change<'_, Node>) -> Option<Event> {
+fn of_node(change: &Change<'_, Node>) -> Option<Event> {
     let node = change.object();
     let board = node.description.hostname.clone();
     match change.became(|node| node.status.state)? {
@@ -47,7 +47,7 @@ fn of_board(change: &Change<'_, Node>) -> Option<Event> {
 fn of_task(state: &ClusterState, change: &Change<'_, Task>) -> Option<Event> {
     let task = change.object();
     let service = task.service_name.clone();
-    let board = board_name(state, task.node);
+    let board = node_name(state, task.node);
     match change.became(|task| task.status.state)? {
         TaskState::Failed | TaskState::Rejected => {
             Some(Event::TaskFailed { service, board, error: task.status.error.to_string() })
@@ -58,7 +58,7 @@ fn of_task(state: &ClusterState, change: &Change<'_, Task>) -> Option<Event> {
                 Slot::Replica(number) => Some(number),
                 Slot::Node(_) => None,
             };
-            let from = board_name(state, predecessor.node);
+            let from = node_name(state, predecessor.node);
             Some(Event::TaskMoved { service, slot, from, to: board })
         }
         _ => None,
@@ -74,7 +74,7 @@ fn predecessor<'state>(state: &'state ClusterState, task: &Task) -> Option<&'sta
     others.filter(is_earlier).max_by_key(|other| (other.started_at.is_some(), other.created))
 }
 
-pub(crate) fn board_name(state: &ClusterState, node: Option<NodeId>) -> String {
+pub(crate) fn node_name(state: &ClusterState, node: Option<NodeId>) -> String {
     match node.map(|id| (id, state.nodes().get(&id))) {
         Some((_, Some(node))) => node.description.hostname.clone(),
         Some((id, None)) => id.to_string(),

@@ -7,11 +7,11 @@ use bramble_cluster::{Cluster, ClusterState, NodeId, NodeState, Role};
 
 use crate::{
     discovery,
-    events::board_name,
+    events::node_name,
     offers::Offers,
     report::{cluster_state, member_state, service_state},
     topics::{
-        Subject, board_device, cluster_device, discovery as discovered, of_board, of_cluster,
+        Subject, node_device, cluster_device, discovery as discovered, of_node, of_cluster,
         of_member, of_service, service_device,
     },
 };
@@ -31,7 +31,7 @@ pub(crate) fn kept(
     let id = cluster.id;
     let managers = managers(state, me);
     let mut kept = vec![
-        (of_cluster(id, "state"), cluster_state(state, &board_name(state, Some(me)), problems)),
+        (of_cluster(id, "state"), cluster_state(state, &node_name(state, Some(me)), problems)),
         (discovered(&cluster_device(id)), discovery::cluster(id, &managers, is_commanded)),
     ];
     for node in state.task_nodes() {
@@ -53,7 +53,7 @@ pub(crate) fn kept(
 fn lost(state: &ClusterState, me: NodeId) -> impl Iterator<Item = String> {
     let nodes = state.task_nodes();
     let lost = nodes.filter(move |node| node.status.state == NodeState::Down && node.id != me);
-    lost.map(|node| of_board(node.id, "availability"))
+    lost.map(|node| of_node(node.id, "availability"))
 }
 
 /// The nodes that can become leader and publish the cluster topics.
@@ -71,21 +71,21 @@ pub(crate) fn leftovers(cluster: &Cluster, state: &ClusterState, topic: &str) ->
             if is_gone { topics.into() } else { Vec::new() }
         }
         Some(Subject::Member(id, node)) if id == cluster.id && state.node(node).is_none() => {
-            let mut topics = of_gone_board(node);
+            let mut topics = of_gone_node(node);
             topics.push(topic.to_owned());
             topics
         }
         // Nodes of other clusters may use the same broker.
         Some(Subject::Availability(node)) if state.removed_nodes().contains_key(&node) => {
-            of_gone_board(node)
+            of_gone_node(node)
         }
         _ => Vec::new(),
     }
 }
 
 /// A node's own retained topics.
-pub(crate) fn of_gone_board(node: NodeId) -> Vec<String> {
-    vec![of_board(node, "availability"), of_board(node, "state"), discovered(&board_device(node))]
+pub(crate) fn of_gone_node(node: NodeId) -> Vec<String> {
+    vec![of_node(node, "availability"), of_node(node, "state"), discovered(&node_device(node))]
 }
 
 #[cfg(test)]
@@ -94,7 +94,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::sample::{CLUSTER, applied, home, lost_board, node, service};
+    use crate::sample::{CLUSTER, applied, home, lost_node, node, service};
 
     fn told(state: &ClusterState) -> BTreeMap<String, String> {
         let problems = bramble_control::health::problems(state, Default::default());
@@ -123,15 +123,15 @@ mod tests {
 
     #[test]
     fn the_leader_publishes_offline_for_down_nodes() {
-        let lost = told(&applied(home(), lost_board(2)));
-        assert_eq!(lost[&of_board(node(2), "availability")], "offline");
-        assert!(!told(&home()).contains_key(&of_board(node(2), "availability")));
+        let lost = told(&applied(home(), lost_node(2)));
+        assert_eq!(lost[&of_node(node(2), "availability")], "offline");
+        assert!(!told(&home()).contains_key(&of_node(node(2), "availability")));
     }
 
     #[test]
     fn retained_topics_of_removed_objects_are_cleared() {
         let mut state = home();
-        let topics: Vec<String> = told(&state).into_keys().chain(of_gone_board(node(2))).collect();
+        let topics: Vec<String> = told(&state).into_keys().chain(of_gone_node(node(2))).collect();
         let left = |state: &ClusterState| -> BTreeSet<String> {
             let cluster = state.cluster().unwrap();
             topics.iter().flat_map(|topic| leftovers(cluster, state, topic)).collect()
@@ -139,7 +139,7 @@ mod tests {
         assert!(left(&state).is_empty());
         state = applied(state, Command::RemoveService { id: service() });
         state = applied(state, Command::RemoveNode { id: node(2), is_forced: true });
-        let mut gone: BTreeSet<String> = of_gone_board(node(2)).into_iter().collect();
+        let mut gone: BTreeSet<String> = of_gone_node(node(2)).into_iter().collect();
         gone.insert(of_member(CLUSTER, node(2), "state"));
         gone.insert(of_service(CLUSTER, service(), "state"));
         gone.insert(discovered(&service_device(service())));
@@ -148,7 +148,7 @@ mod tests {
         let others = of_service(ClusterId::from_random(77), service(), "state");
         assert!(leftovers(state.cluster().unwrap(), &state, &others).is_empty());
         assert!(
-            leftovers(state.cluster().unwrap(), &state, &of_board(node(9), "availability"))
+            leftovers(state.cluster().unwrap(), &state, &of_node(node(9), "availability"))
                 .is_empty()
         );
     }

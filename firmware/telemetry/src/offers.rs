@@ -39,7 +39,7 @@ impl Offers {
         })
     }
 
-    pub(crate) fn of_board(&self, node: &Node) -> Value {
+    pub(crate) fn of_node(&self, node: &Node) -> Value {
         let installed = &node.description.engine_version;
         json!({
             "installed_version": installed,

@@ -24,7 +24,7 @@ const PROBLEMS_MAX: usize = 20;
 
 /// A node's report of its own state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct BoardReport {
+pub(crate) struct NodeReport {
     /// Its host name.
     pub(crate) hostname: String,
     /// The firmware's version.
@@ -55,7 +55,7 @@ pub(crate) struct BoardReport {
 
 /// The payload of `bramble/board/<id>/state`. Units are degrees Celsius, bytes, percent and
 /// seconds. A node without a thermal sensor has no `temperature`.
-pub(crate) fn board_state(report: &BoardReport) -> Value {
+pub(crate) fn node_state(report: &NodeReport) -> Value {
     let readings = &report.sensor_readings;
     let mut state = json!({
         "hostname": report.hostname,
@@ -136,7 +136,7 @@ pub(crate) fn member_state(
         "state": state_name(node),
         "takes_tasks": node.spec.availability == Availability::Active,
         "tasks": state.running_on(node.id),
-        "update": offers.of_board(node),
+        "update": offers.of_node(node),
     });
     with_problems(payload, &problems_of(problems, "node", &node.id.to_string()))
 }
@@ -161,7 +161,7 @@ pub(crate) fn service_state(
 ) -> Value {
     let replicas = state.replicas(service);
     let running = state.tasks_of(service.id).filter(|task| state.runs(task));
-    let boards: BTreeSet<&str> = running
+    let nodes: BTreeSet<&str> = running
         .filter_map(|task| Some(state.node(task.node?)?.description.hostname.as_str()))
         .collect();
     let problems = problems_of(problems, "service", &service.id.to_string());
@@ -172,7 +172,7 @@ pub(crate) fn service_state(
         "state": condition(state, service, &problems),
         "replicas": replicas.desired,
         "running": replicas.running,
-        "boards": boards,
+        "boards": nodes,
         "update": offers.of_service(service),
     });
     with_problems(payload, &problems)

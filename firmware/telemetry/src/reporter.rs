@@ -16,7 +16,7 @@ use crate::{
     commands::{self, Command, CommandError},
     connection::Connection,
     discovery,
-    events::{Event, board_name, events_between},
+    events::{Event, node_name, events_between},
     leading,
     offers::Offers,
     outbox::Outbox,
@@ -102,7 +102,7 @@ impl<'a> Reporter<'a> {
     /// # Errors
     /// If the settings cannot be used. An unreachable broker is retried.
     pub(crate) async fn run(mut self) -> Result<Infallible, BrokerConfigError> {
-        let availability = topics::of_board(self.node, "availability");
+        let availability = topics::of_node(self.node, "availability");
         let client_id = format!("bramble-{}", self.node);
         let broker = Broker::new(self.config, client_id, &availability)?;
         let mut connection =
@@ -120,13 +120,13 @@ impl<'a> Reporter<'a> {
                 Some(signal) = connection.next() => self.hear(signal),
                 () = sleep_until(next_report) => {
                     next_report = Instant::now() + REPORT_EVERY;
-                    self.look_at_board();
+                    self.publish_node();
                     // A crash loop warning expires without any state change.
                     if self.told.as_ref().is_some_and(|told| told.has_problems) {
                         self.look_at_cluster();
                     }
                 }
-                Ok(()) = warnings.changed() => self.look_at_board(),
+                Ok(()) = warnings.changed() => self.publish_node(),
                 Ok(()) = self.states.changed(), if next_look.is_none() => {
                     next_look = Some(Instant::now() + GATHER);
                 }
@@ -163,11 +163,11 @@ impl<'a> Reporter<'a> {
                 info!(%url, "connected to the MQTT broker");
                 self.appear();
                 self.outbox.start_over();
-                self.filters = topics::for_board(self.node, self.config.commands);
+                self.filters = topics::for_node(self.node, self.config.commands);
                 if let Some(cluster) = self.told.as_ref().and_then(|told| told.state.cluster()) {
                     self.filters.extend(topics::for_leader(cluster.id, self.config.commands));
                 }
-                self.look_at_board();
+                self.publish_node();
             }
             Signal::Confirmed => self.outbox.confirm(),
             Signal::Received(received) => self.take(&received),
@@ -204,7 +204,7 @@ impl<'a> Reporter<'a> {
     /// Publishes `online`.
     fn appear(&mut self) {
         self.withdrawn_until = None;
-        let availability = topics::of_board(self.node, "availability");
+        let availability = topics::of_node(self.node, "availability");
         self.outbox.put_state(availability, b"online".to_vec());
     }
 
@@ -222,7 +222,7 @@ impl<'a> Reporter<'a> {
     /// node is still not a member after the pause, the leader clears them again.
     fn withdraw(&mut self) {
         info!("this node was removed from its cluster: pausing MQTT reports");
-        for topic in leading::of_gone_board(self.node) {
+        for topic in leading::of_gone_node(self.node) {
             self.outbox.clear_state(&topic);
         }
         self.withdrawn_until = Some(Instant::now() + SILENCE);
@@ -260,7 +260,7 @@ impl<'a> Reporter<'a> {
         }
     }
 
-    fn look_at_board(&mut self) {
+    fn publish_node(&mut self) {
         self.repeat_if_wanted();
         if self.withdrawn_until.unwrap_or(self.settled_at) > Instant::now() {
             return;
@@ -269,11 +269,11 @@ impl<'a> Reporter<'a> {
             self.appear();
         }
         let (node, report) = (self.node, self.sources.report());
-        let device = discovery::board(node, &report, self.config.commands);
-        let topic = topics::discovery(&topics::board_device(node));
+        let device = discovery::node_config(node, &report, self.config.commands);
+        let topic = topics::discovery(&topics::node_device(node));
         self.outbox.put_state(topic, device.to_string().into_bytes());
-        let state = report::board_state(&report).to_string();
-        self.outbox.put_state(topics::of_board(node, "state"), state.into_bytes());
+        let state = report::node_state(&report).to_string();
+        self.outbox.put_state(topics::of_node(node, "state"), state.into_bytes());
     }
 
     fn look_at_cluster(&mut self) {
@@ -288,7 +288,7 @@ impl<'a> Reporter<'a> {
             Some(told) => events_between(&told.state, &state),
             None => {
                 self.filters.extend(topics::for_leader(cluster.id, is_commanded));
-                vec![Event::LeaderChanged { board: board_name(&state, Some(me)) }]
+                vec![Event::LeaderChanged { board: node_name(&state, Some(me)) }]
             }
         };
         for event in events {

@@ -54,7 +54,7 @@ pub(crate) fn applied(mut state: ClusterState, command: Command) -> ClusterState
     state
 }
 
-pub(crate) fn lost_board(number: u8) -> Command {
+pub(crate) fn lost_node(number: u8) -> Command {
     Command::SetNodeState {
         id: node(number),
         version: Version(0),

@@ -10,7 +10,7 @@ use bramble_node::{CurrentAgent, HealthWarnings};
 use bramble_peering::{Membership, Peering};
 use tokio::sync::watch;
 
-use crate::report::BoardReport;
+use crate::report::NodeReport;
 
 /// The parts of a node that telemetry reads.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub struct Sources {
 
 impl Sources {
     /// The node's current state.
-    pub(crate) fn report(&self) -> BoardReport {
+    pub(crate) fn report(&self) -> NodeReport {
         let leadership = self.control.cluster.leadership.borrow().clone();
         let membership = self.peering.membership().borrow().clone();
         let role = match membership {
@@ -45,7 +45,7 @@ impl Sources {
         let containers = self.control.containers.list();
         let is_running =
             |local: &&LocalContainer| matches!(local.status.state, ContainerState::Running { .. });
-        BoardReport {
+        NodeReport {
             hostname: self.peering.description().hostname,
             version: bramble_node::os::image::version().to_owned(),
             role,

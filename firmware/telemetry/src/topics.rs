@@ -8,7 +8,7 @@ pub(crate) const STATUS: &str = "homeassistant/status";
 const LEVELS: usize = 8;
 
 /// A node's own state or command topic.
-pub(crate) fn of_board(node: NodeId, what: &str) -> String {
+pub(crate) fn of_node(node: NodeId, what: &str) -> String {
     format!("bramble/board/{node}/{what}")
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn discovery(device: &str) -> String {
 }
 
 /// The device identifier of a node.
-pub(crate) fn board_device(node: NodeId) -> String {
+pub(crate) fn node_device(node: NodeId) -> String {
     format!("bramble_{node}")
 }
 
@@ -147,10 +147,10 @@ impl Subject {
 }
 
 /// The subscriptions of every node.
-pub(crate) fn for_board(node: NodeId, is_commanded: bool) -> Vec<String> {
-    let mut filters = vec![STATUS.to_owned(), of_board(node, "availability")];
+pub(crate) fn for_node(node: NodeId, is_commanded: bool) -> Vec<String> {
+    let mut filters = vec![STATUS.to_owned(), of_node(node, "availability")];
     if is_commanded {
-        filters.push(of_board(node, "set/reboot"));
+        filters.push(of_node(node, "set/reboot"));
     }
     filters
 }
@@ -187,8 +187,8 @@ mod tests {
         let service = ServiceId::from_random(3);
         for (topic, subject) in [
             (STATUS.to_owned(), Subject::HomeAssistant),
-            (of_board(node, "availability"), Subject::Availability(node)),
-            (of_board(node, "set/reboot"), Subject::Reboot(node)),
+            (of_node(node, "availability"), Subject::Availability(node)),
+            (of_node(node, "set/reboot"), Subject::Reboot(node)),
             (of_member(cluster, node, "state"), Subject::Member(cluster, node)),
             (of_member(cluster, node, "set/tasks"), Subject::TakeTasks(cluster, node)),
             (of_cluster(cluster, "set/updates"), Subject::Updates(cluster)),
@@ -206,7 +206,7 @@ mod tests {
                 assert_eq!(Subject::of(&other), None, "{other}");
             }
         }
-        for other in ["", "bramble", "bramble/board/x/availability", &of_board(node, "state")] {
+        for other in ["", "bramble", "bramble/board/x/availability", &of_node(node, "state")] {
             assert_eq!(Subject::of(other), None, "{other}");
         }
     }

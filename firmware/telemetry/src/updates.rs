@@ -20,7 +20,7 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-use crate::{events::board_name, offers::Offers};
+use crate::{events::node_name, offers::Offers};
 
 /// The time between checks. Docker Hub limits the rate of requests.
 const CHECK_INTERVAL: Duration = Duration::from_secs(12 * 3_600);
@@ -105,7 +105,7 @@ impl Updates<'_> {
             let next = self.offers.borrow().staging.difference(&nodes).next().copied();
             let Some(node) = next else { break };
             target = os::updates::stage(self.control, node).await.map_err(|error| {
-                let name = board_name(&self.control.cluster.state(), Some(node));
+                let name = node_name(&self.control.cluster.state(), Some(node));
                 format!("failed to update {name}: {error}")
             })?;
             nodes.insert(node);

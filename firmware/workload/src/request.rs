@@ -99,7 +99,7 @@ impl Workload {
     fn namespace(&self, mode: &str) -> Result<Namespace, InvalidConfig> {
         match (mode, mode.strip_prefix("container:").and_then(|name| self.peers.get(name))) {
             (_, Some(pid)) => Ok(Namespace::Of(*pid)),
-            ("host", _) => Ok(Namespace::Board),
+            ("host", _) => Ok(Namespace::Host),
             ("" | "private" | "shareable" | "none", _) => Ok(Namespace::Own),
             _ => Err(InvalidConfig(format!("invalid mode: {mode}"))),
         }
@@ -153,7 +153,7 @@ impl Workload {
 pub fn check_task(container: ContainerSpec, task: &TaskSpec) -> Result<(), String> {
     let spec = EffectiveSpec::new(container, &task.resources, task.log_driver.clone());
     let network = match task.network() {
-        ContainerNetwork::Board => NetworkMode::Board,
+        ContainerNetwork::Host => NetworkMode::Host,
         _ => NetworkMode::Own(OwnNetwork::default()),
     };
     let id = TaskId::default();

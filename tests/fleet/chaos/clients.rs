@@ -45,7 +45,7 @@ pub(super) struct Clients {
 impl Clients {
     pub(super) fn new(lab: &Lab) -> Self {
         Self {
-            sockets: (1..=lab.boards).map(|board| lab.socket(board)).collect(),
+            sockets: (1..=lab.nodes).map(|node| lab.socket(node)).collect(),
             ledger: Mutex::default(),
             complaints: Mutex::default(),
             writing: RwLock::default(),
@@ -142,13 +142,13 @@ impl Clients {
 
     /// Reads from one node. Responses not marked stale must be monotonic and include every write
     /// acknowledged before the request.
-    pub(super) fn read(&self, board: u8) {
+    pub(super) fn read(&self, node: u8) {
         let mut last = Services::new();
         while self.goes_on() {
             sleep(READ_EVERY);
             let promises = self.ledger().promises();
             let asked = Instant::now();
-            let socket = &self.sockets[usize::from(board) - 1];
+            let socket = &self.sockets[usize::from(node) - 1];
             let Some(answer) = ask(socket, "GET", "/services", None, TIMEOUT) else { continue };
             if answer.status != 200 || answer.is_old {
                 continue;
@@ -158,7 +158,7 @@ impl Clients {
             let took = asked.elapsed().as_secs_f64();
             let promises = promises.still_good(&self.ledger());
             let complaints = promises.broken_by(&now).into_iter().chain(goes_back(&last, &now));
-            self.complain(complaints.map(|it| format!("board {board} said in {took:.2} s: {it}")));
+            self.complain(complaints.map(|it| format!("board {node} said in {took:.2} s: {it}")));
             last = now;
         }
     }

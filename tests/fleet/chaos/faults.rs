@@ -70,9 +70,9 @@ impl fmt::Display for Fault {
 }
 
 impl Blow {
-    pub(super) fn draw(random: &mut Random, boards: u8) -> Self {
+    pub(super) fn draw(random: &mut Random, nodes: u8) -> Self {
         let count = random.pick(&[1, 1, 2]);
-        let faults = (0..count).map(|_| Fault::draw(random, boards)).collect();
+        let faults = (0..count).map(|_| Fault::draw(random, nodes)).collect();
         Self { faults, quiet: Duration::from_millis(random.between(0, 3_000)) }
     }
 
@@ -80,9 +80,9 @@ impl Blow {
     pub(super) fn strike(&self, lab: &Lab, disks: &[Disk]) {
         thread::scope(|scope| {
             for fault in &self.faults {
-                let boards = fault.boards(lab);
-                println!("  {fault}: {boards:?}");
-                scope.spawn(move || fault.strike(lab, disks, &boards));
+                let nodes = fault.nodes(lab);
+                println!("  {fault}: {nodes:?}");
+                scope.spawn(move || fault.strike(lab, disks, &nodes));
             }
         });
         sleep(self.quiet);
@@ -95,35 +95,35 @@ pub(super) fn make_good(lab: &Lab, disks: &[Disk]) {
         disk.thaw();
         disk.clear();
     }
-    for board in 1..=lab.boards {
-        attempt(lab, "heal", board);
-        attempt(lab, "start", board);
+    for node in 1..=lab.nodes {
+        attempt(lab, "heal", node);
+        attempt(lab, "start", node);
     }
 }
 
 /// Wipes a node's disk. It rejoins with a new identity, and its old membership is removed.
 pub(super) fn replace_card(random: &mut Random, lab: &Lab, disks: &[Disk]) {
     let disk = &disks[random.index(disks.len())];
-    let (board, witness) = (disk.board(), disk.board() % lab.boards + 1);
-    println!("  board {board} gets a new card");
-    let name = format!("board{board}");
+    let (node, witness) = (disk.node(), disk.node() % lab.nodes + 1);
+    println!("  board {node} gets a new card");
+    let name = format!("board{node}");
     let nodes =
         lab.docker(witness, &["node", "ls", "--quiet", "--filter", &format!("name={name}")]);
-    lab.kill(board);
+    lab.kill(node);
     disk.wipe();
-    lab.start(board);
+    lab.start(node);
     lab.wait("its old identity is removed", || {
         lab.try_docker(witness, &["node", "rm", "--force", nodes.trim()]).status.success()
     });
 }
 
 /// Ignores errors, because two faults may hit the same node.
-fn attempt(lab: &Lab, verb: &str, board: u8) {
-    drop(lab.try_bramble(&["lab", verb, &board.to_string()]));
+fn attempt(lab: &Lab, verb: &str, node: u8) {
+    drop(lab.try_bramble(&["lab", verb, &node.to_string()]));
 }
 
 impl Fault {
-    fn draw(random: &mut Random, boards: u8) -> Self {
+    fn draw(random: &mut Random, nodes: u8) -> Self {
         let stall = Duration::from_millis(random.pick(&[300, 700, 1_000, 2_000]));
         let (many, few) = (
             [Kind::Cut, Kind::Kill, Kind::Stop],
@@ -143,26 +143,26 @@ impl Fault {
             true => random.pick(&many),
             false => random.pick(&few),
         };
-        let mut order: Vec<u8> = (1..=boards).collect();
+        let mut order: Vec<u8> = (1..=nodes).collect();
         for end in (1..order.len()).rev() {
             order.swap(end, random.index(end + 1));
         }
         Self { kind, victims, order, lasts: Duration::from_millis(random.between(1_000, 8_000)) }
     }
 
-    fn boards(&self, lab: &Lab) -> Vec<u8> {
+    fn nodes(&self, lab: &Lab) -> Vec<u8> {
         let first = |count: usize| self.order.iter().copied().take(count).collect();
         match self.victims {
             Victims::One => first(1),
             Victims::Leader => {
-                let leader = self.order.iter().find_map(|board| lab.leader(*board));
+                let leader = self.order.iter().find_map(|node| lab.leader(*node));
                 leader.map_or_else(|| first(1), |leader| vec![leader])
             }
             Victims::Two => first(2),
             Victims::Quorum => {
-                let managers = self.order.iter().find_map(|board| managers(lab, *board));
+                let managers = self.order.iter().find_map(|node| managers(lab, *node));
                 let mut managers = managers.unwrap_or_else(|| first(3));
-                managers.sort_by_key(|board| self.order.iter().position(|it| it == board));
+                managers.sort_by_key(|node| self.order.iter().position(|it| it == node));
                 managers.truncate(managers.len() / 2 + 1);
                 managers
             }
@@ -170,10 +170,10 @@ impl Fault {
         }
     }
 
-    fn strike(&self, lab: &Lab, disks: &[Disk], boards: &[u8]) {
-        let all = |verb| boards.iter().for_each(|board| attempt(lab, verb, *board));
-        let disks = || disks.iter().filter(|disk| boards.contains(&disk.board()));
-        let daemons: Vec<u32> = boards.iter().filter_map(|it| lab.daemon(*it)).collect();
+    fn strike(&self, lab: &Lab, disks: &[Disk], nodes: &[u8]) {
+        let all = |verb| nodes.iter().for_each(|node| attempt(lab, verb, *node));
+        let disks = || disks.iter().filter(|disk| nodes.contains(&disk.node()));
+        let daemons: Vec<u32> = nodes.iter().filter_map(|it| lab.daemon(*it)).collect();
         let began = Instant::now();
         match self.kind {
             Kind::Cut => {
@@ -209,9 +209,9 @@ impl Fault {
             }
             Kind::Deafen => {
                 let route = |verb: &str| {
-                    for board in boards {
-                        let other = format!("10.67.0.{}/32", board % lab.boards + 1);
-                        let mut ip = lab.on_board(*board, "ip");
+                    for node in nodes {
+                        let other = format!("10.67.0.{}/32", node % lab.nodes + 1);
+                        let mut ip = lab.on_node(*node, "ip");
                         drop(ip.args(["route", verb, "blackhole", &other]).output());
                     }
                 };
@@ -237,8 +237,8 @@ impl Fault {
 }
 
 /// The voters, as one node reports them.
-fn managers(lab: &Lab, board: u8) -> Option<Vec<u8>> {
-    let nodes = lab.get(board, "/nodes")?;
+fn managers(lab: &Lab, node: u8) -> Option<Vec<u8>> {
+    let nodes = lab.get(node, "/nodes")?;
     let managers = nodes.as_array()?.iter().filter(|node| !node["ManagerStatus"].is_null());
     let name = |node: &serde_json::Value| {
         node["Description"]["Hostname"].as_str()?.strip_prefix("board")?.parse().ok()

@@ -53,24 +53,24 @@ pub(super) fn wait(lab: &Lab, longest: Duration) -> Result<(Duration, Services),
 /// Returns the services and any that is rebalancing, or the discrepancy.
 fn look(lab: &Lab) -> Result<(Services, Option<String>), String> {
     let mut agreed = None;
-    for board in 1..=lab.boards {
+    for node in 1..=lab.nodes {
         let get = |path| {
-            let answer = ask(&lab.socket(board), "GET", path, None, TIMEOUT);
-            let answer = answer.ok_or_else(|| format!("board {board} does not answer"))?;
+            let answer = ask(&lab.socket(node), "GET", path, None, TIMEOUT);
+            let answer = answer.ok_or_else(|| format!("board {node} does not answer"))?;
             match answer.status == 200 && !answer.is_old {
                 true => Ok(answer.body),
-                false => Err(format!("board {board} says {}, or is behind", answer.status)),
+                false => Err(format!("board {node} says {}, or is behind", answer.status)),
             }
         };
         let nodes = get("/nodes")?;
         let nodes = nodes.as_array().ok_or("no list of nodes")?;
         let ready = nodes.iter().filter(|node| node["Status"]["State"] == "ready").count();
-        if ready != usize::from(lab.boards) || nodes.len() != ready {
-            return Err(format!("board {board} sees {ready} of {} boards ready", nodes.len()));
+        if ready != usize::from(lab.nodes) || nodes.len() != ready {
+            return Err(format!("board {node} sees {ready} of {} boards ready", nodes.len()));
         }
         let services = services(&get("/services")?).ok_or("a strange service")?;
         if agreed.get_or_insert_with(|| services.clone()) != &services {
-            return Err(format!("board {board} knows other services"));
+            return Err(format!("board {node} knows other services"));
         }
     }
     let services = agreed.unwrap_or_default();
@@ -105,7 +105,7 @@ fn is_balanced_last(lab: &Lab, service: &str) -> bool {
 /// How many containers really run, by service and revision.
 fn containers(lab: &Lab) -> BTreeMap<(String, u64), u64> {
     let mut found = BTreeMap::new();
-    for process in (1..=lab.boards).flat_map(|board| lab.container_processes(board)) {
+    for process in (1..=lab.nodes).flat_map(|node| lab.container_processes(node)) {
         let environment = fs::read_to_string(format!("/proc/{process}/environ"));
         let environment = environment.unwrap_or_default();
         let value = |name| environment.split('\0').find_map(|line| line.strip_prefix(name));

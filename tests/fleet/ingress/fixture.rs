@@ -82,12 +82,12 @@ impl Home {
         let lab = &self.project.lab;
         self.project.run(&format!("bramble cluster update --shared-address 10.67.0.{FLOATING}"));
         let holds = |node: &u8| {
-            let addresses = both(&lab.on_board(*node, "ip").arg("address").output().unwrap());
+            let addresses = both(&lab.on_node(*node, "ip").arg("address").output().unwrap());
             addresses.contains(&format!("10.67.0.{FLOATING}/"))
         };
         let mut holders = Vec::new();
         lab.wait("one node holds the floating IP", || {
-            holders = (1..=lab.boards).filter(holds).collect();
+            holders = (1..=lab.nodes).filter(holds).collect();
             holders.len() == 1
         });
         holders[0]

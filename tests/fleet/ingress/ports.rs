@@ -73,7 +73,7 @@ pub(super) fn add_router(home: &Home) {
     for address in [OUTSIDER, ROUTER, NEIGHBOUR] {
         ip(&home.computer.network, &["address", "add", &format!("{address}/32"), "dev", "lo"]);
     }
-    for node in 1..=home.project.lab.boards {
+    for node in 1..=home.project.lab.nodes {
         ip(&home.project.lab.network(node), &["route", "add", "default", "via", ROUTER]);
     }
     let lab = &home.project.lab;

@@ -70,7 +70,7 @@ fn await_reuse(home: &Home, host: &str) -> BTreeSet<String> {
 /// Routes a private and a public name to the last node's host network, where the test listens on
 /// the LAN address alone. Returns the number of requests for `/crash`.
 fn create_echo(home: &Home) -> Arc<AtomicUsize> {
-    let (node, crashes) = (home.project.lab.boards, Arc::new(AtomicUsize::new(0)));
+    let (node, crashes) = (home.project.lab.nodes, Arc::new(AtomicUsize::new(0)));
     let counter = Arc::clone(&crashes);
     on(&home.project.lab.network(node), move || {
         for stream in TcpListener::bind(format!("10.67.0.{node}:9000")).unwrap().incoming() {

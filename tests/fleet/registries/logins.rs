@@ -42,12 +42,12 @@ impl Registry {
         let log = File::create(directory.join("log")).unwrap();
         let mut registry = Self { address, directory, password: "", servers: Vec::new() };
         registry.set_password(password);
-        for node in 1..=lab.boards {
-            let mut server = lab.on_board(node, "docker-registry");
+        for node in 1..=lab.nodes {
+            let mut server = lab.on_node(node, "docker-registry");
             server.arg("serve").arg(&config).stdout(Stdio::null()).stderr(log.try_clone().unwrap());
             registry.servers.push(server.spawn().unwrap());
             lab.wait("the registry listens", || {
-                let mut curl = lab.on_board(node, "curl");
+                let mut curl = lab.on_node(node, "curl");
                 curl.args(["--noproxy", "*", &registry.address]).output().unwrap().status.success()
             });
         }
@@ -69,7 +69,7 @@ impl Registry {
             .file("version", FileContent::Copy(file), 0o644)
             .write_archive(&name.parse().unwrap(), File::create(&archive).unwrap())
             .unwrap();
-        let mut copy = project.lab.on_board(1, "skopeo");
+        let mut copy = project.lab.on_node(1, "skopeo");
         copy.args(["--insecure-policy", "copy", "--quiet", "--dest-tls-verify=false"]);
         copy.arg(format!("--dest-creds=me:{password}"));
         copy.arg(format!("oci-archive:{}", archive.display()));

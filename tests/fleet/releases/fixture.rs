@@ -70,7 +70,7 @@ impl Fixture {
         let out = std::env::var_os("BRAMBLE_FIXTURES_OUT").expect("use tests/run fixtures");
         let mut command = tar(lab, Path::new(&out), name);
         command.args(["--create", "--sparse", "--sort=name", "-I", "zstd -19", REPORT]);
-        for node in 1..=lab.boards {
+        for node in 1..=lab.nodes {
             lab.kill(node);
             command.args([format!("{node}/bramble.toml"), format!("{node}/data")]);
         }
@@ -90,8 +90,8 @@ impl Fixture {
 
     /// Cuts the power of all nodes and starts them on this build.
     pub(super) fn start(&self) {
-        (1..=self.lab.boards).for_each(|node| self.lab.kill(node));
-        (1..=self.lab.boards).for_each(|node| self.lab.start(node));
+        (1..=self.lab.nodes).for_each(|node| self.lab.kill(node));
+        (1..=self.lab.nodes).for_each(|node| self.lab.start(node));
         self.lab.wait_until_whole();
     }
 

@@ -120,7 +120,7 @@ fn db183701() {
 }
 
 fn schedule_only_on(lab: &Lab, nodes: &[u8]) {
-    for node in 1..=lab.boards {
+    for node in 1..=lab.nodes {
         let availability = if nodes.contains(&node) { "active" } else { "pause" };
         let name = format!("board{node}");
         let update = ["node", "update", "--availability", availability, &name];

@@ -33,12 +33,12 @@ fn among_two_hundred_tasks_a_new_one_promptly_updates_its_own_elements_on_every_
         lab.wait("its tasks run", || lab.running(1, &name).len() == 4);
     }
     let (tell, told) = mpsc::channel();
-    let monitors = [1, 2, 3, 4, 5].map(|board| {
-        let monitor = lab.on_board(board, "nft").arg("monitor").stdout(Stdio::piped()).spawn();
+    let monitors = [1, 2, 3, 4, 5].map(|node| {
+        let monitor = lab.on_node(node, "nft").arg("monitor").stdout(Stdio::piped()).spawn();
         let (mut monitor, tell) = (monitor.expect("nft starts"), tell.clone());
         let lines = BufReader::new(monitor.stdout.take().expect("a pipe")).lines();
         spawn(move || {
-            lines.map_while(Result::ok).try_for_each(|it| tell.send((board, Timestamp::now(), it)))
+            lines.map_while(Result::ok).try_for_each(|it| tell.send((node, Timestamp::now(), it)))
         });
         monitor
     });
@@ -56,14 +56,14 @@ fn among_two_hundred_tasks_a_new_one_promptly_updates_its_own_elements_on_every_
                 "{line}"
             );
         }
-        let on_board = |board| {
+        let on_node = |node| {
             let its = changes.iter().filter(move |(by, _, line)| {
-                *by == board && line.starts_with("add") && line.contains(" service-")
+                *by == node && line.starts_with("add") && line.contains(" service-")
             });
             assert_eq!(its.clone().count(), 30, "its 15 buckets are reassigned and then restored");
             its.rev().find(|(_, _, line)| line.contains(&format!(" {ip} "))).expect("it connects").1
         };
-        let last = (1..=5).map(on_board).max().expect("there are nodes");
+        let last = (1..=5).map(on_node).max().expect("there are nodes");
         times.push(last.duration_since(started).as_secs_f64() * 1e3);
     }
     for mut monitor in monitors {

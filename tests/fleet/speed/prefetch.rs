@@ -11,7 +11,7 @@ use crate::{
 };
 
 fn answers(project: &Project, node: u8) -> bool {
-    let mut curl = project.lab.on_board(node, "curl");
+    let mut curl = project.lab.on_node(node, "curl");
     curl.args(["-sf", "-m", "0.2", "--noproxy", "*", "127.0.0.1:8080"]);
     curl.output().unwrap().status.success()
 }

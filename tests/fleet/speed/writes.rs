@@ -19,8 +19,8 @@ use crate::lab::Lab;
 struct Writer<S>(BufReader<S>);
 
 impl Writer<UnixStream> {
-    fn at(lab: &Lab, board: u8) -> Self {
-        Self(BufReader::new(UnixStream::connect(lab.socket(board)).expect("the node responds")))
+    fn at(lab: &Lab, node: u8) -> Self {
+        Self(BufReader::new(UnixStream::connect(lab.socket(node)).expect("the node responds")))
     }
 }
 
@@ -109,25 +109,25 @@ fn a_write_costs_the_same_among_ten_thousand_tasks() {
 struct Etcd(Child);
 
 impl Etcd {
-    fn on(lab: &Lab, board: u8) -> Self {
+    fn on(lab: &Lab, node: u8) -> Self {
         let program = std::env::var("BRAMBLE_ETCD").expect("`tests/run bench` provides etcd");
-        let peer = |board| format!("http://10.67.0.{board}:2380");
-        let all = [1, 2, 3].map(|board| format!("{board}={}", peer(board))).join(",");
-        let mut etcd = lab.on_board(board, &program);
-        etcd.args(["--name", &board.to_string(), "--initial-cluster", &all]);
+        let peer = |node| format!("http://10.67.0.{node}:2380");
+        let all = [1, 2, 3].map(|node| format!("{node}={}", peer(node))).join(",");
+        let mut etcd = lab.on_node(node, &program);
+        etcd.args(["--name", &node.to_string(), "--initial-cluster", &all]);
         etcd.args([
             "--listen-peer-urls",
-            &peer(board),
+            &peer(node),
             "--initial-advertise-peer-urls",
-            &peer(board),
+            &peer(node),
         ]);
-        etcd.arg("--data-dir").arg(lab.directory().join(board.to_string()).join("etcd"));
+        etcd.arg("--data-dir").arg(lab.directory().join(node.to_string()).join("etcd"));
         Self(etcd.stderr(Stdio::null()).spawn().expect("etcd starts"))
     }
 
     /// Connects to a node's etcd member if it is the leader.
-    fn leading(lab: &Lab, board: u8) -> Option<Writer<TcpStream>> {
-        let stream = on(&lab.network(board), || TcpStream::connect("127.0.0.1:2379")).join();
+    fn leading(lab: &Lab, node: u8) -> Option<Writer<TcpStream>> {
+        let stream = on(&lab.network(node), || TcpStream::connect("127.0.0.1:2379")).join();
         let mut writer = Writer(BufReader::new(stream.ok()?.ok()?));
         let status: Value =
             serde_json::from_slice(&writer.post("/v3/maintenance/status", &json!({}))).ok()?;
@@ -145,8 +145,8 @@ impl Drop for Etcd {
 #[test]
 fn write_latency_is_comparable_to_etcd() {
     let lab = Lab::with_whoami(3);
-    let _members = [1, 2, 3].map(|board| Etcd::on(&lab, board));
-    let leading = || (1..=3).find_map(|board| Etcd::leading(&lab, board));
+    let _members = [1, 2, 3].map(|node| Etcd::on(&lab, node));
+    let leading = || (1..=3).find_map(|node| Etcd::leading(&lab, node));
     lab.wait("etcd has a leader", || leading().is_some());
     let (mut theirs, mut ours) =
         (leading().expect("it leads"), Writer::at(&lab, lab.leader(1).expect("a leader")));

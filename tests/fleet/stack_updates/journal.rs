@@ -58,12 +58,12 @@ impl Journal {
         let (registries, versions, sent, acknowledged) = Default::default();
         let this = Self { project, client, registries, versions, sent, acknowledged };
         let (project, lab) = (&this.project, &this.project.lab);
-        (1..=lab.boards).for_each(|node| this.start_registry(node));
+        (1..=lab.nodes).for_each(|node| this.start_registry(node));
         this.publish("works");
         images::write(&images::postgres(), "postgres", lab.directory());
         project.write(
             "own/compose.yml",
-            &COMPOSE.replace("IMAGE", IMAGE).replace("NODE", &format!("board{}", lab.boards)),
+            &COMPOSE.replace("IMAGE", IMAGE).replace("NODE", &format!("board{}", lab.nodes)),
         );
         project.run(
             "docker load -i ../postgres.tar && bramble stack deploy -c own/compose.yml journal",
@@ -75,7 +75,7 @@ impl Journal {
     /// A node pulls without TLS only from its own loopback address. The instances share their files.
     pub(super) fn start_registry(&self, node: u8) {
         let lab = &self.project.lab;
-        let mut server = lab.on_board(node, "docker-registry");
+        let mut server = lab.on_node(node, "docker-registry");
         server.arg("serve").arg(registry::configure(lab.directory(), "127.0.0.1:5001", ""));
         self.registries
             .lock()
@@ -88,7 +88,7 @@ impl Journal {
     pub(super) fn publish(&self, behaviour: &str) -> usize {
         let (lab, version) = (&self.project.lab, self.versions.fetch_add(1, Ordering::Relaxed) + 1);
         let archive = images::write(&images::journal(version, behaviour), "journal", lab.directory());
-        let mut copy = lab.on_board(1, "skopeo");
+        let mut copy = lab.on_node(1, "skopeo");
         copy.args(["--insecure-policy", "copy", "--preserve-digests", "--dest-tls-verify=false"]);
         let output = copy
             .arg(format!("oci-archive:{}", archive.display()))
@@ -156,7 +156,7 @@ impl Journal {
     /// Returns the response of the next node, and the version that sent it.
     fn request(&self, query: &str) -> Option<(String, usize)> {
         let node = 1 + self.sent.fetch_add(1, Ordering::Relaxed) / 2
-            % usize::from(self.project.lab.boards);
+            % usize::from(self.project.lab.nodes);
         let address: SocketAddr = format!("10.67.0.{node}:8080").parse().unwrap();
         let connection = on(&self.client, move || {
             TcpStream::connect_timeout(&address, Duration::from_millis(300))

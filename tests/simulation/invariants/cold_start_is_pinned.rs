@@ -4,7 +4,7 @@
 use bramble_cluster::{OnPartition, Slot, TaskId};
 
 use super::verdict::{Verdict, broken};
-use crate::board::Container;
+use crate::node::Container;
 
 const NAME: &str = "cold_start_is_pinned";
 

@@ -4,19 +4,19 @@
 use bramble_cluster::TaskId;
 
 use super::verdict::{Verdict, broken};
-use crate::board::{Board, Container};
+use crate::node::{SimulatedNode, Container};
 
 const NAME: &str = "data_is_handed_over";
 /// The volume that the workload passes from service to service.
 pub(crate) const VOLUME: &str = "ledger";
 
 /// Checks `task`, which has just started on the node.
-pub(super) fn check(board: &Board, task: TaskId) -> Verdict {
+pub(super) fn check(node: &SimulatedNode, task: TaskId) -> Verdict {
     let mounts = |container: &Container| container.spec.local_volumes().any(|name| name == VOLUME);
-    if !mounts(&board.containers[&task]) {
+    if !mounts(&node.containers[&task]) {
         return Ok(());
     }
-    let mut others = board.containers.iter().filter(|(id, _)| **id != task && board.is_live(**id));
+    let mut others = node.containers.iter().filter(|(id, _)| **id != task && node.is_live(**id));
     match others.find(|(_, other)| mounts(other)) {
         Some((id, _)) => {
             broken(NAME, format!("{task} starts on the volume that {id} still writes to"))

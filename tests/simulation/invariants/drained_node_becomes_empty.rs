@@ -9,13 +9,13 @@ use crate::world::{World, newest};
 const NAME: &str = "drained_node_becomes_empty";
 
 pub(in super::super) fn check(world: &World) -> Verdict {
-    let state = newest(&world.boards);
+    let state = newest(&world.nodes);
     let is_drained = |id| {
         let node = state.node(id);
         node.is_some_and(|node| node.spec.availability == Availability::Drain)
     };
     for (place, task) in world.live() {
-        if is_drained(world.boards[place].id) {
+        if is_drained(world.nodes[place].id) {
             return broken(NAME, format!("{task} still runs on the drained node {place}"));
         }
     }

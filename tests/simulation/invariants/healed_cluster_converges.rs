@@ -16,7 +16,7 @@ use super::{
     verdict::{Verdict, broken},
 };
 use crate::{
-    board::{Board, Process},
+    node::{SimulatedNode, Process},
     world::{World, newest},
 };
 
@@ -26,13 +26,13 @@ pub(in super::super) fn check(world: &World) -> Verdict {
     if world.leader().is_none() {
         return broken(NAME, "no leader".to_owned());
     }
-    let state = newest(&world.boards);
+    let state = newest(&world.nodes);
     check_nodes(world, state)?;
     for service in state.services().values() {
         check_service(state, service)?;
     }
-    for (place, board) in world.boards.iter().enumerate() {
-        check_board(state, board).map_err(|breach| super::verdict::Breach {
+    for (place, node) in world.nodes.iter().enumerate() {
+        check_node(state, node).map_err(|breach| super::verdict::Breach {
             text: format!("node {place}: {}", breach.text),
             ..breach
         })?;
@@ -53,20 +53,20 @@ pub(in super::super) fn restless(minutes: u64) -> Verdict {
 }
 
 fn check_nodes(world: &World, state: &ClusterState) -> Verdict {
-    for board in &world.boards {
-        let node = state.node(board.id);
+    for member in &world.nodes {
+        let node = state.node(member.id);
         if node.is_none_or(|node| node.status.state != NodeState::Ready) {
-            return broken(NAME, format!("{:?} is not ready: {node:?}", board.id));
+            return broken(NAME, format!("{:?} is not ready: {node:?}", member.id));
         }
     }
-    if state.nodes().len() != world.boards.len() {
-        let (nodes, boards) = (state.nodes().len(), world.boards.len());
+    if state.nodes().len() != world.nodes.len() {
+        let (nodes, members) = (state.nodes().len(), world.nodes.len());
         return broken(
             NAME,
-            format!("the cluster lists {nodes} nodes, but {boards} are simulated"),
+            format!("the cluster lists {nodes} nodes, but {members} are simulated"),
         );
     }
-    let wanted = match world.boards.len() {
+    let wanted = match world.nodes.len() {
         0..=2 => 1,
         3..=6 => 3,
         _ => 5,
@@ -186,9 +186,9 @@ fn fits(state: &ClusterState, service: &Service, task: &Task, node: &Node) -> bo
         && (most == 0 || alive.count() < most)
 }
 
-fn check_board(state: &ClusterState, board: &Board) -> Verdict {
-    for (id, container) in &board.containers {
-        let Some(task) = state.task(*id).filter(|task| task.node == Some(board.id)) else {
+fn check_node(state: &ClusterState, node: &SimulatedNode) -> Verdict {
+    for (id, container) in &node.containers {
+        let Some(task) = state.task(*id).filter(|task| task.node == Some(node.id)) else {
             return broken(NAME, format!("a container of {id} was not removed: {container:?}"));
         };
         let is_live = matches!(container.process, Process::Live { .. });
@@ -198,8 +198,8 @@ fn check_board(state: &ClusterState, board: &Board) -> Verdict {
             return broken(NAME, format!("{:?} for {task:?}", container.process));
         }
     }
-    for task in state.tasks_on(board.id).filter(|task| !task.status.state.is_terminal()) {
-        if !board.is_live(task.id) {
+    for task in state.tasks_on(node.id).filter(|task| !task.status.state.is_terminal()) {
+        if !node.is_live(task.id) {
             return broken(NAME, format!("no container is running for {task:?}"));
         }
     }

@@ -91,12 +91,12 @@ fn claims<'a>(
 
 /// Whether a slot is no longer in transition.
 fn is_settled(state: &ClusterState, service: &Service, slot: Slot) -> bool {
-    let board = match slot {
+    let node = match slot {
         Slot::Node(id) => Some(id),
         Slot::Replica(_) => state.required_node(service, slot).map(|node| node.id),
     };
     let is_there = |id| state.node(id).is_some_and(|node| node.status.state == NodeState::Ready);
-    if board.is_some_and(|id| !is_there(id)) {
+    if node.is_some_and(|id| !is_there(id)) {
         return true;
     }
     let is_kept = |task: &Task| task.slot == slot && task.desired != DesiredState::Remove;

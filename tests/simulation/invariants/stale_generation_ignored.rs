@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bramble_cluster::Generation;
 
 use super::verdict::{Verdict, broken};
-use crate::board::Place;
+use crate::node::Place;
 
 const NAME: &str = "stale_generation_ignored";
 

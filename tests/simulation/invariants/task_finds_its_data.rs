@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bramble_cluster::{Slot, TaskId, VolumeId};
 
 use super::verdict::{Verdict, broken};
-use crate::board::Board;
+use crate::node::SimulatedNode;
 
 const NAME: &str = "task_finds_its_data";
 
@@ -27,10 +27,10 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     /// A live task reads its volumes, then writes to them.
-    pub(crate) fn access(&mut self, board: &mut Board, task: TaskId) -> Verdict {
-        let container = &board.containers[&task];
+    pub(crate) fn access(&mut self, node: &mut SimulatedNode, task: TaskId) -> Verdict {
+        let container = &node.containers[&task];
         for name in container.spec.local_volumes() {
-            let Some(stored) = board.disk.0.get_mut(name) else {
+            let Some(stored) = node.disk.0.get_mut(name) else {
                 return broken(NAME, format!("{task} runs without its volume {name}"));
             };
             stored.local.is_untouched = false;
@@ -54,8 +54,8 @@ impl Ledger {
     }
 
     /// Fails if the product has just deleted the last complete copy of a lineage.
-    pub(crate) fn deleted(&self, boards: &[Board], lineage: VolumeId, writes: u64) -> Verdict {
-        let mut copies = boards.iter().flat_map(|board| board.disk.0.values());
+    pub(crate) fn deleted(&self, nodes: &[SimulatedNode], lineage: VolumeId, writes: u64) -> Verdict {
+        let mut copies = nodes.iter().flat_map(|node| node.disk.0.values());
         if self.destroyed.contains(&lineage)
             || copies.any(|it| it.lineage == lineage && it.writes >= writes)
         {

@@ -14,7 +14,7 @@ use super::{
     change::Change,
     verdict::{Verdict, broken},
 };
-use crate::board::{Board, Place, Process};
+use crate::node::{SimulatedNode, Place, Process};
 
 const NAME: &str = "task_never_runs_on_two_nodes";
 
@@ -35,10 +35,10 @@ impl Exclusive {
     }
 
     /// Checks `task`, which has just started at `place`.
-    pub(super) fn check(&self, boards: &[Board], place: Place, task: TaskId) -> Verdict {
-        let started = &boards[place].containers[&task];
-        for (other_place, board) in boards.iter().enumerate() {
-            for (id, container) in &board.containers {
+    pub(super) fn check(&self, nodes: &[SimulatedNode], place: Place, task: TaskId) -> Verdict {
+        let started = &nodes[place].containers[&task];
+        for (other_place, node) in nodes.iter().enumerate() {
+            for (id, container) in &node.containers {
                 let is_live = matches!(container.process, Process::Live { .. });
                 if !is_live || (other_place, *id) == (place, task) {
                     continue;

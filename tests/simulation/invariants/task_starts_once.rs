@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bramble_cluster::TaskId;
 
 use super::verdict::{Verdict, broken};
-use crate::board::{Board, Place};
+use crate::node::{SimulatedNode, Place};
 
 const NAME: &str = "task_starts_once";
 
@@ -16,8 +16,8 @@ pub(super) struct Starts(BTreeSet<(Place, u64, TaskId)>);
 
 impl Starts {
     /// Checks `task`, which has just started at `place`.
-    pub(super) fn check(&mut self, boards: &[Board], place: Place, task: TaskId) -> Verdict {
-        if self.0.insert((place, boards[place].power_life, task)) {
+    pub(super) fn check(&mut self, nodes: &[SimulatedNode], place: Place, task: TaskId) -> Verdict {
+        if self.0.insert((place, nodes[place].power_life, task)) {
             return Ok(());
         }
         broken(NAME, format!("{task} started a second time on node {place}"))

@@ -5,22 +5,22 @@
 use bramble_cluster::TaskId;
 
 use super::verdict::{Verdict, broken};
-use crate::board::{Board, Process};
+use crate::node::{SimulatedNode, Process};
 
 const NAME: &str = "volume_has_one_user";
 
 /// Checks `task`, which has just started on the node.
-pub(super) fn check(board: &Board, task: TaskId) -> Verdict {
-    let started = &board.containers[&task];
+pub(super) fn check(node: &SimulatedNode, task: TaskId) -> Verdict {
+    let started = &node.containers[&task];
     if started.spec.local_volume().is_none() {
         return Ok(());
     }
-    let is_other_user = |(id, other): &(&TaskId, &crate::board::Container)| {
+    let is_other_user = |(id, other): &(&TaskId, &crate::node::Container)| {
         **id != task
             && matches!(other.process, Process::Live { .. })
             && (other.service, other.slot) == (started.service, started.slot)
     };
-    match board.containers.iter().find(is_other_user) {
+    match node.containers.iter().find(is_other_user) {
         Some((id, _)) => broken(NAME, format!("{task} starts on the volume that {id} still uses")),
         None => Ok(()),
     }

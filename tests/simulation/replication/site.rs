@@ -144,7 +144,7 @@ impl Site {
     /// A leader without DRBD, two or three hosts, and a service with plain volumes.
     pub(super) fn new(seed: u64, weakening: Option<Weakening>, is_traced: bool) -> Self {
         let mut world = World::new(seed, Options { tracks_volumes: true, ..Options::default() });
-        let leader = world.boards[0].id;
+        let leader = world.nodes[0].id;
         let mut site = Self {
             random: Random::new(!seed),
             weakening,

@@ -83,12 +83,12 @@ impl World {
 
     fn delete_unused(&mut self, volume: &Volume) {
         let Some(place) = self.place_of(volume.node) else { return };
-        let (board, name) = (&self.boards[place], &volume.copy.name);
-        let mounts = |(id, container): (&bramble_cluster::TaskId, &crate::board::Container)| {
-            board.is_live(*id) && container.spec.local_volumes().any(|it| it == name)
+        let (node, name) = (&self.nodes[place], &volume.copy.name);
+        let mounts = |(id, container): (&bramble_cluster::TaskId, &crate::node::Container)| {
+            node.is_live(*id) && container.spec.local_volumes().any(|it| it == name)
         };
-        if board.disk.holds(&volume.copy) && !board.containers.iter().any(mounts) {
-            self.boards[place].disk.0.remove(name);
+        if node.disk.holds(&volume.copy) && !node.containers.iter().any(mounts) {
+            self.nodes[place].disk.0.remove(name);
             self.judges.ledger.destroyed.insert(volume.copy.id);
         }
     }
@@ -105,7 +105,7 @@ impl World {
             return Some(self.give_up(lost, VolumeCommand::Discard { id }));
         }
         let place = self.place_of(best_node_for(state, lost)?)?;
-        self.boards[place].disk.create(name, VolumeId::from_random(self.random.id()));
+        self.nodes[place].disk.create(name, VolumeId::from_random(self.random.id()));
         None
     }
 

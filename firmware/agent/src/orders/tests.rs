@@ -36,7 +36,7 @@ fn assignment(term: u64, version: u64, tasks: Vec<AssignedTask>) -> Arc<Assignme
 }
 
 fn load(run: &Path) -> Orders {
-    let clock = BoardClock::load(run).expect("a clock");
+    let clock = NodeClock::load(run).expect("a clock");
     Orders::load(run, ClusterId::from_random(3), clock)
 }
 
@@ -72,7 +72,7 @@ fn a_restarted_daemon_restores_its_assignment_and_rejects_stale_ones() {
 fn another_clusters_assignment_is_ignored() {
     let run = tempfile::tempdir().expect("a directory");
     load(run.path()).take(assignment(2, 10, Vec::new()));
-    let clock = BoardClock::load(run.path()).expect("a clock");
+    let clock = NodeClock::load(run.path()).expect("a clock");
     let orders = Orders::load(run.path(), ClusterId::from_random(4), clock);
     assert_eq!(generation(&orders), Generation::default());
 }

@@ -55,8 +55,8 @@ fn known(objects: &[(&SecretOrConfigFile, &str, bool)]) -> SecretsAndConfigs {
 }
 
 fn made(task: &AssignedTask, known: &SecretsAndConfigs) -> Result<Vec<ContainerFile>, SpecError> {
-    let board = BoardFacts { hostname: "shed".to_owned(), ..BoardFacts::default() };
-    files(task, &board, &task.spec.container, known)
+    let node = NodeFacts { hostname: "shed".to_owned(), ..NodeFacts::default() };
+    files(task, &node, &task.spec.container, known)
 }
 
 #[test]

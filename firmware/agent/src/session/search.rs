@@ -50,15 +50,15 @@ enum Answer {
 pub(super) async fn find(dial: Dial, hello: Hello, managers: watch::Sender<Managers>) -> Found {
     let mut news = managers.subscribe();
     let mut asking =
-        Asking { dial, hello, in_flight: FuturesUnordered::new(), boards: BTreeMap::new() };
+        Asking { dial, hello, in_flight: FuturesUnordered::new(), nodes: BTreeMap::new() };
     let mut next_start = Instant::now();
     loop {
         let known = news.borrow_and_update().clone();
         let candidate = asking.candidate(&known);
         let start_at = candidate.as_ref().map(|(_, at)| next_start.max(*at));
         tokio::select! {
-            Some((board, answer)) = asking.in_flight.next(), if !asking.in_flight.is_empty() => {
-                if let Some(found) = asking.answered(board, answer, &managers) {
+            Some((node, answer)) = asking.in_flight.next(), if !asking.in_flight.is_empty() => {
+                if let Some(found) = asking.answered(node, answer, &managers) {
                     return found;
                 }
                 // Follow a redirect immediately.
@@ -81,7 +81,7 @@ struct Asking {
     dial: Dial,
     hello: Hello,
     in_flight: FuturesUnordered<BoxFuture<'static, (NodeId, Answer)>>,
-    boards: BTreeMap<NodeId, Asked>,
+    nodes: BTreeMap<NodeId, Asked>,
 }
 
 /// The retry state of one manager.
@@ -99,7 +99,7 @@ impl Asking {
         known
             .peers
             .iter()
-            .filter_map(|peer| match self.boards.get(&peer.id) {
+            .filter_map(|peer| match self.nodes.get(&peer.id) {
                 Some(asked) if asked.is_in_flight => None,
                 Some(asked) => Some((peer, asked.again_at.max(now))),
                 None => Some((peer, now)),
@@ -111,7 +111,7 @@ impl Asking {
     fn ask(&mut self, peer: Peer) {
         let asked = Asked { is_in_flight: true, again_at: Instant::now(), pause: PAUSE_FIRST };
         let id = peer.id;
-        self.boards.entry(id).or_insert(asked).is_in_flight = true;
+        self.nodes.entry(id).or_insert(asked).is_in_flight = true;
         let (dial, hello) = (Arc::clone(&self.dial), self.hello.clone());
         self.in_flight.push(Box::pin(async move {
             let answer = match timeout(ATTEMPT, ask(dial, peer, hello)).await {
@@ -125,12 +125,12 @@ impl Asking {
     /// Handles a response. A manager that did not open a session is retried after a delay.
     fn answered(
         &mut self,
-        board: NodeId,
+        node: NodeId,
         answer: Answer,
         managers: &watch::Sender<Managers>,
     ) -> Option<Found> {
         let now = Instant::now();
-        let asked = self.boards.get_mut(&board)?;
+        let asked = self.nodes.get_mut(&node)?;
         asked.is_in_flight = false;
         asked.again_at = now + asked.pause;
         match answer {
@@ -139,16 +139,16 @@ impl Asking {
                 asked.pause = PAUSE_FIRST;
                 let hint = leader.as_ref().map(|leader| leader.id);
                 learn(managers, leader, peers);
-                if let Some(asked) = hint.and_then(|hint| self.boards.get_mut(&hint)) {
+                if let Some(asked) = hint.and_then(|hint| self.nodes.get_mut(&hint)) {
                     asked.again_at = asked.again_at.min(now + PAUSE_FIRST / 4);
                 }
             }
             Answer::Refused { reason } => {
-                tracing::warn!(%board, reason, "the leader refused a session");
+                tracing::warn!(board = %node, reason, "the leader refused a session");
                 asked.pause = (asked.pause * 2).min(PAUSE_MOST);
             }
             Answer::Failed { reason } => {
-                tracing::debug!(%board, reason, "failed to contact a manager");
+                tracing::debug!(board = %node, reason, "failed to contact a manager");
                 asked.pause = (asked.pause * 2).min(PAUSE_MOST);
             }
         }

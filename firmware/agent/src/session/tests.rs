@@ -17,13 +17,13 @@ use bramble_peering::{
 use tokio::{io::DuplexStream, sync::mpsc, task::JoinHandle, time::timeout};
 
 use super::*;
-use crate::clock::BoardClock;
+use crate::clock::NodeClock;
 
 /// The timeout for every step of these tests.
 const SOON: Duration = Duration::from_secs(3);
 
 /// A stub manager and its incoming connections.
-struct Board {
+struct StubManager {
     id: NodeId,
     incoming: mpsc::Receiver<DuplexStream>,
 }
@@ -37,7 +37,7 @@ struct Leading {
 
 /// The node under test and its stub managers.
 struct World {
-    boards: Vec<Board>,
+    nodes: Vec<StubManager>,
     outbox: Outbox,
     orders: Orders,
     managers: watch::Sender<Managers>,
@@ -62,11 +62,11 @@ fn peer(number: u128) -> Peer {
 
 /// A node that knows managers 1 to `count`; those from `dead` on never respond.
 fn world(count: u128, dead: u128) -> World {
-    let mut boards = Vec::new();
+    let mut nodes = Vec::new();
     let mut doors = BTreeMap::new();
     for number in 1..=count {
         let (sender, incoming) = mpsc::channel(8);
-        boards.push(Board { id: NodeId::from_random(number), incoming });
+        nodes.push(StubManager { id: NodeId::from_random(number), incoming });
         doors.insert(NodeId::from_random(number), sender);
     }
     let dead = NodeId::from_random(dead);
@@ -83,7 +83,7 @@ fn world(count: u128, dead: u128) -> World {
         })
     });
     let run = tempfile::tempdir().expect("a directory");
-    let clock = BoardClock::load(run.path()).expect("a clock");
+    let clock = NodeClock::load(run.path()).expect("a clock");
     let orders = Orders::load(run.path(), ClusterId::from_random(9), clock);
     let outbox = Outbox::default();
     let managers =
@@ -108,7 +108,7 @@ fn world(count: u128, dead: u128) -> World {
         is_leaving,
     };
     World {
-        boards,
+        nodes,
         outbox,
         orders,
         managers,
@@ -125,7 +125,7 @@ fn world(count: u128, dead: u128) -> World {
 impl World {
     /// Accepts the next connection to manager `number` and reads its hello.
     async fn asked(&mut self, number: usize) -> Leading {
-        let incoming = &mut self.boards[number - 1].incoming;
+        let incoming = &mut self.nodes[number - 1].incoming;
         let stream = timeout(SOON, incoming.recv()).await.expect("in time").expect("a connection");
         let (sender, mut receiver) = leader_side(stream);
         let hello = match receiver.receive().await {
@@ -138,7 +138,7 @@ impl World {
     /// Accepts the node's session with manager `number` as the leader.
     async fn welcomed(&mut self, number: usize, term: u64) -> Leading {
         let mut leading = self.asked(number).await;
-        let leader = self.boards[number - 1].id;
+        let leader = self.nodes[number - 1].id;
         let now = Timestamp::from_millis(1_000_000);
         let welcome = Welcome { leader, term, now, managers: Vec::new() };
         leading.send(LeaderMessage::Welcome(welcome)).await;
@@ -146,7 +146,7 @@ impl World {
     }
 
     async fn until_led_by(&self, number: usize) {
-        let id = self.boards[number - 1].id;
+        let id = self.nodes[number - 1].id;
         let mut current = self.orders.subscribe();
         let led = current.wait_for(|current| current.leader == Some(id));
         timeout(SOON, led).await.expect("in time").expect("open");
@@ -225,7 +225,7 @@ async fn an_unknown_leader_is_found_through_a_redirect() {
 #[tokio::test]
 async fn unresponsive_managers_add_little_delay() {
     let mut world = world(3, 99);
-    drop(std::mem::replace(&mut world.boards[0].incoming, mpsc::channel(1).1));
+    drop(std::mem::replace(&mut world.nodes[0].incoming, mpsc::channel(1).1));
     let started = Instant::now();
     let _silent = world.asked(2).await;
     let _leading = world.welcomed(3, 1).await;

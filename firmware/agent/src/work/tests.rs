@@ -114,7 +114,7 @@ fn only_task_containers_are_observed() {
         let id = ContainerId::from_random(number);
         (id, ContainerStatus { id, owner, state: ContainerState::Starting })
     };
-    let all = Arc::new(BTreeMap::from([status(1, Owner::Task(ID)), status(2, Owner::Board)]));
+    let all = Arc::new(BTreeMap::from([status(1, Owner::Task(ID)), status(2, Owner::Standalone)]));
     assert_eq!(tasks(&all), BTreeMap::from([(ID, &ContainerState::Starting)]));
 }
 

@@ -2,7 +2,7 @@
 
 #![cfg(test)]
 
-mod board;
+mod test_node;
 mod leader;
 
 mod lifecycle;

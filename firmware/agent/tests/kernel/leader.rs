@@ -23,7 +23,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::board::TIMEOUT;
+use crate::test_node::TIMEOUT;
 
 /// The listener for the agent's sessions.
 pub(crate) struct Door {

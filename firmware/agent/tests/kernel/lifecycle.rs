@@ -17,7 +17,7 @@ use nix::{
 };
 
 use crate::{
-    board::{Board, IMAGE, TIMEOUT, add_image, load_image, pid, session, store},
+    test_node::{TestNode, IMAGE, TIMEOUT, add_image, load_image, pid, session, store},
     leader::Leader,
 };
 
@@ -27,10 +27,10 @@ fn kill_container(pid: u32) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fifty_tasks_start_quickly_and_are_cleaned_up() {
-    let (board, mut door) = Board::start().await;
-    let agent = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let agent = node.agent().await;
     let mut leader = session(&mut door).await;
-    let tasks: Vec<AssignedTask> = (1..=50).map(|number| board.sleeper(number)).collect();
+    let tasks: Vec<AssignedTask> = (1..=50).map(|number| node.sleeper(number)).collect();
     let begin = Instant::now();
     leader.assign(&tasks).await;
     leader.until(&tasks, TaskState::Running).await;
@@ -40,17 +40,17 @@ async fn fifty_tasks_start_quickly_and_are_cleaned_up() {
     assert!(agent.containers().iter().all(|container| container.task.is_some()));
     let begin = Instant::now();
     leader.assign(&[]).await;
-    board.assert_clean().await;
+    node.assert_clean().await;
     println!("50 tasks withdrawn -> nothing left: {:?}", begin.elapsed());
     assert!(agent.containers().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_container_is_reported_at_once() {
-    let (board, mut door) = Board::start().await;
-    let agent = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let agent = node.agent().await;
     let mut leader = session(&mut door).await;
-    let task = board.sleeper(1);
+    let task = node.sleeper(1);
     leader.assign(std::slice::from_ref(&task)).await;
     leader.until(std::slice::from_ref(&task), TaskState::Running).await;
     assert_eq!(leader.status(&task).pid, pid(agent.supervisor(), 1));
@@ -63,7 +63,7 @@ async fn a_killed_container_is_reported_at_once() {
     assert_eq!(status.exit_code, Some(137));
     // A task runs once: its replacement is another task.
     let begin = Instant::now();
-    let replacement = board.sleeper(2);
+    let replacement = node.sleeper(2);
     leader.assign(&[task, replacement.clone()]).await;
     leader.until(&[replacement], TaskState::Running).await;
     println!("replacement assigned -> Running: {:?}", begin.elapsed());
@@ -72,10 +72,10 @@ async fn a_killed_container_is_reported_at_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopped_task_keeps_its_log() {
-    let (board, mut door) = Board::start().await;
-    let agent = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let agent = node.agent().await;
     let mut leader = session(&mut door).await;
-    let task = board.task(1, "trap 'exit 3' TERM; echo hello; while :; do sleep 0.02; done");
+    let task = node.task(1, "trap 'exit 3' TERM; echo hello; while :; do sleep 0.02; done");
     leader.assign(std::slice::from_ref(&task)).await;
     leader.until(std::slice::from_ref(&task), TaskState::Running).await;
     let follow = LogQuery { follow: true, ..LogQuery::default() };
@@ -90,21 +90,21 @@ async fn a_stopped_task_keeps_its_log() {
     assert_eq!(entry.line, b"hello");
     // The root file system is released, but the log stays until the task is deleted.
     let begin = Instant::now();
-    while board.leftovers().iter().any(|left| left.contains("overlay")) {
-        assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", board.leftovers());
+    while node.leftovers().iter().any(|left| left.contains("overlay")) {
+        assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", node.leftovers());
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     leader.assign(&[]).await;
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_exited_task_is_complete_or_failed() {
-    let (board, mut door) = Board::start().await;
-    let _agent = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let _agent = node.agent().await;
     let mut leader = session(&mut door).await;
-    let good = board.task(1, "exit 0");
-    let bad = board.task(2, "exit 7");
+    let good = node.task(1, "exit 0");
+    let bad = node.task(2, "exit 7");
     leader.assign(&[good.clone(), bad.clone()]).await;
     leader.until(&[good], TaskState::Complete).await;
     leader.until(std::slice::from_ref(&bad), TaskState::Failed).await;
@@ -113,10 +113,10 @@ async fn an_exited_task_is_complete_or_failed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_daemon_reattaches_to_its_containers() {
-    let (board, mut door) = Board::start().await;
-    let first = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let first = node.agent().await;
     let mut leader = session(&mut door).await;
-    let tasks: Vec<AssignedTask> = (1..=5).map(|number| board.sleeper(number)).collect();
+    let tasks: Vec<AssignedTask> = (1..=5).map(|number| node.sleeper(number)).collect();
     leader.assign(&tasks).await;
     leader.until(&tasks, TaskState::Running).await;
     let pids: Vec<_> = (1..=5).map(|number| pid(first.supervisor(), number)).collect();
@@ -125,7 +125,7 @@ async fn a_restarted_daemon_reattaches_to_its_containers() {
 
     // One container exits while no daemon is running.
     kill_container(pids[4].expect("it runs"));
-    let second = board.agent().await;
+    let second = node.agent().await;
     // Without a leader, the last assignment stays in effect.
     tokio::time::sleep(Duration::from_millis(300)).await;
     let containers = second.containers();
@@ -144,44 +144,44 @@ async fn a_restarted_daemon_reattaches_to_its_containers() {
 /// The leader may have received the failure and be starting a replacement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_daemon_does_not_start_rejected_tasks() {
-    let (board, mut door) = Board::start().await;
-    let first = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let first = node.agent().await;
     let mut leader = session(&mut door).await;
-    let mut task = board.sleeper(1);
+    let mut task = node.sleeper(1);
     Arc::make_mut(&mut task.spec).container.hostname = "{{.Nosuch}}".to_owned();
     leader.assign(std::slice::from_ref(&task)).await;
     let error = leader.until_trouble(&task).await;
     assert_eq!(leader.status(&task).state, TaskState::Rejected);
     // The next daemon finds an assignment in which the task could start.
-    let tasks = [board.sleeper(1), board.sleeper(2)];
+    let tasks = [node.sleeper(1), node.sleeper(2)];
     leader.assign(&tasks).await;
     leader.until(&tasks[1..], TaskState::Running).await;
     first.shut_down();
     drop((first, leader));
 
-    let _second = board.agent().await;
+    let _second = node.agent().await;
     let mut leader = Leader::welcome_in(&mut door, 2).await;
     leader.assign(&tasks).await;
     leader.until(std::slice::from_ref(&task), TaskState::Rejected).await;
     assert_eq!(leader.status(&task).error.to_string(), error);
     leader.assign(&[]).await;
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn standalone_containers_survive_an_empty_assignment() {
-    let (board, mut door) = Board::start().await;
-    let supervisor = board.connect().await;
-    let running = board.create_own(&supervisor, 1).await;
-    let created = board.create_own(&supervisor, 2).await;
+    let (node, mut door) = TestNode::start().await;
+    let supervisor = node.connect().await;
+    let running = node.create_own(&supervisor, 1).await;
+    let created = node.create_own(&supervisor, 2).await;
     supervisor.start(running).await.expect("starts");
     let before = supervisor.list();
 
-    let agent = board.agent().await;
+    let agent = node.agent().await;
     let mut leader = session(&mut door).await;
     leader.assign(&[]).await;
     // Assign and remove a task, to prove that the agent's cleanup has run.
-    let task = board.sleeper(3);
+    let task = node.sleeper(3);
     leader.assign(std::slice::from_ref(&task)).await;
     leader.until(std::slice::from_ref(&task), TaskState::Running).await;
     assert_eq!(agent.containers().len(), 1, "the others are not the agent's");
@@ -191,44 +191,44 @@ async fn standalone_containers_survive_an_empty_assignment() {
     tokio::time::timeout(TIMEOUT, is_gone).await.expect("in time").expect("a supervisor");
 
     assert_eq!(supervisor.list(), before);
-    assert_eq!(supervisor.unstarted(), [(created, Owner::Board)]);
+    assert_eq!(supervisor.unstarted(), [(created, Owner::Standalone)]);
     supervisor.start(created).await.expect("its files were not removed");
     for id in [running, created] {
         supervisor.remove(id).await.expect("removes");
-        board.images.unmount(&id.to_string()).await.expect("unmounts");
+        node.images.unmount(&id.to_string()).await.expect("unmounts");
     }
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_shutdown_unmounts_task_root_file_systems() {
-    let (mut board, mut door) = Board::start().await;
-    let agent = board.agent().await;
+    let (mut node, mut door) = TestNode::start().await;
+    let agent = node.agent().await;
     let mut leader = session(&mut door).await;
-    let task = board.sleeper(1);
+    let task = node.sleeper(1);
     leader.assign(std::slice::from_ref(&task)).await;
     leader.until(&[task], TaskState::Running).await;
     // The daemon always exits first, so the supervisor has to unmount.
     agent.shut_down();
     drop(agent);
-    let is_mounted = |board: &Board| board.leftovers().iter().any(|it| it.contains(" - overlay "));
-    assert!(is_mounted(&board));
-    board.end_supervisor();
-    assert!(!is_mounted(&board), "{:?}", board.leftovers());
+    let is_mounted = |node: &TestNode| node.leftovers().iter().any(|it| it.contains(" - overlay "));
+    assert!(is_mounted(&node));
+    node.end_supervisor();
+    assert!(!is_mounted(&node), "{:?}", node.leftovers());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deposed_leaders_assignment_stops_nothing() {
-    let (board, mut door) = Board::start().await;
-    let agent = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let agent = node.agent().await;
     let mut leader = Leader::welcome_in(&mut door, 5).await;
-    let task = board.sleeper(1);
+    let task = node.sleeper(1);
     leader.assign(std::slice::from_ref(&task)).await;
     leader.until(std::slice::from_ref(&task), TaskState::Running).await;
     let before = pid(agent.supervisor(), 1);
     agent.shut_down();
     drop((agent, leader));
-    let agent = board.agent().await;
+    let agent = node.agent().await;
     let mut deposed = Leader::welcome_in(&mut door, 4).await;
     deposed.assign_as(1_000, &[]).await;
     tokio::time::sleep(Duration::from_millis(500)).await;
@@ -237,12 +237,12 @@ async fn a_deposed_leaders_assignment_stops_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_waits_for_an_unavailable_image_and_reports_why() {
-    let (board, mut door) = Board::start().await;
-    let _agent = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let _agent = node.agent().await;
     let mut leader = session(&mut door).await;
     let name = "localhost:1/nosuch".to_owned();
-    let mut pinned = AssignedTask { image: Some(Digest::from_bytes([3; 32])), ..board.sleeper(1) };
-    let mut unpinned = AssignedTask { image: None, ..board.sleeper(2) };
+    let mut pinned = AssignedTask { image: Some(Digest::from_bytes([3; 32])), ..node.sleeper(1) };
+    let mut unpinned = AssignedTask { image: None, ..node.sleeper(2) };
     for task in [&mut pinned, &mut unpinned] {
         Arc::make_mut(&mut task.spec).container.image.name.clone_from(&name);
     }
@@ -253,12 +253,12 @@ async fn a_task_waits_for_an_unavailable_image_and_reports_why() {
         assert_eq!(leader.status(task).state, TaskState::Preparing);
     }
     leader.assign(&[]).await;
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_image_is_fetched_from_a_peer() {
-    let (mut board, mut door) = Board::start().await;
+    let (mut node, mut door) = TestNode::start().await;
     let directory = tempfile::tempdir().expect("a directory");
     let holder = store(directory.path().join("images"));
     let builder = ImageBuilder::new()
@@ -269,7 +269,7 @@ async fn a_missing_image_is_fetched_from_a_peer() {
         .directory("sys", 0o755)
         .entrypoint(["/bin/busybox", "sleep", "1000"]);
     let other = load_image(&holder, &builder, "docker.io/library/other:1").await;
-    board.blobs = Arc::new(move |peer| {
+    node.blobs = Arc::new(move |peer| {
         let holder = holder.clone();
         Box::pin(async move {
             assert_eq!(peer.id, NodeId::from_random(3));
@@ -278,9 +278,9 @@ async fn a_missing_image_is_fetched_from_a_peer() {
             Ok(Box::new(near) as BoxedStream)
         })
     });
-    let _agent = board.agent().await;
+    let _agent = node.agent().await;
     let mut leader = session(&mut door).await;
-    let mut task = board.sleeper(1);
+    let mut task = node.sleeper(1);
     task.image = Some(other);
     task.image_holders = vec![Peer { id: NodeId::from_random(3), addresses: Vec::new() }];
     let container = &mut Arc::make_mut(&mut task.spec).container;
@@ -294,8 +294,8 @@ async fn a_missing_image_is_fetched_from_a_peer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn images_listed_waits_for_the_leaders_acknowledgement() {
-    let (board, mut door) = Board::start().await;
-    let agent = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let agent = node.agent().await;
     let leader = session(&mut door).await;
     assert!(agent.images_listed().await);
     assert!(leader.images.borrow().iter().any(|image| image.names.contains(IMAGE)));
@@ -310,8 +310,8 @@ async fn images_listed_waits_for_the_leaders_acknowledgement() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leaving_node_waits_for_permission() {
-    let (board, mut door) = Board::start().await;
-    let agent = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let agent = node.agent().await;
     let leader = session(&mut door).await;
     let leaving = tokio::spawn({
         let agent = agent.clone();
@@ -323,15 +323,15 @@ async fn a_leaving_node_waits_for_permission() {
     assert!(!leaving.is_finished());
     leader.say(LeaderMessage::MayLeave).await;
     assert!(leaving.await.expect("ends"));
-    assert!(!board.agent().await.leave(Duration::from_millis(50)).await, "no permission");
+    assert!(!node.agent().await.leave(Duration::from_millis(50)).await, "no permission");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_daemon_derives_the_effective_spec_that_an_older_release_did_not_store() {
-    let (board, mut door) = Board::start().await;
-    let agent = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let agent = node.agent().await;
     let mut leader = session(&mut door).await;
-    let tasks = [board.sleeper(1)];
+    let tasks = [node.sleeper(1)];
     leader.assign(&tasks).await;
     leader.until(&tasks, TaskState::Running).await;
     let (layout, id) = (agent.supervisor().layout().clone(), tasks[0].id.into());
@@ -340,7 +340,7 @@ async fn a_new_daemon_derives_the_effective_spec_that_an_older_release_did_not_s
     assert_eq!(stored.config.entrypoint, Some(vec!["/bin/sh".to_owned()]), "from the image");
     agent.shut_down();
     std::fs::remove_file(layout.bundle(id).join("effective-spec.json")).expect("it exists");
-    let _agent = board.agent().await;
+    let _agent = node.agent().await;
     let derived = async {
         while load().is_none() {
             tokio::time::sleep(Duration::from_millis(10)).await;

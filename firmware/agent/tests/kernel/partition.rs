@@ -8,20 +8,20 @@ use std::{
 use bramble_cluster::TaskState;
 use bramble_planner::timing::{CUT_OFF_AFTER, DOWN_AFTER};
 
-use crate::board::{Board, pid, session};
+use crate::test_node::{TestNode, pid, session};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partitioned_node_stops_only_at_most_once_tasks() {
-    let (board, mut door) = Board::start().await;
-    let agent = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let agent = node.agent().await;
     let mut leader = session(&mut door).await;
     let stubborn = {
-        let mut task = board.singleton(3);
+        let mut task = node.singleton(3);
         let container = &mut std::sync::Arc::make_mut(&mut task.spec).container;
         container.arguments[1] = "trap '' TERM; while :; do sleep 0.02; done".to_owned();
         task
     };
-    let tasks = [board.sleeper(1), board.singleton(2), stubborn];
+    let tasks = [node.sleeper(1), node.singleton(2), stubborn];
     leader.assign(&tasks).await;
     leader.until(&tasks, TaskState::Running).await;
     // Heartbeats keep it alive far beyond the limit.
@@ -40,17 +40,17 @@ async fn a_partitioned_node_stops_only_at_most_once_tasks() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_daemon_restart_is_not_a_partition() {
-    let (board, mut door) = Board::start().await;
-    let agent = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let agent = node.agent().await;
     let mut leader = session(&mut door).await;
-    let tasks = [board.singleton(1)];
+    let tasks = [node.singleton(1)];
     leader.assign(&tasks).await;
     leader.until(&tasks, TaskState::Running).await;
     tokio::time::sleep(Duration::from_millis(500)).await;
     let before = pid(agent.supervisor(), 1);
     agent.shut_down();
     drop((agent, leader));
-    let agent = board.agent().await;
+    let agent = node.agent().await;
     let mut leader = session(&mut door).await;
     leader.assign_as(2, &tasks).await;
     leader.until(&tasks, TaskState::Running).await;
@@ -60,10 +60,10 @@ async fn a_daemon_restart_is_not_a_partition() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn at_most_once_tasks_stop_when_the_daemon_hangs() {
-    let (board, mut door) = Board::start().await;
-    let agent = board.agent().await;
+    let (node, mut door) = TestNode::start().await;
+    let agent = node.agent().await;
     let mut leader = session(&mut door).await;
-    let tasks = [board.sleeper(1), board.singleton(2)];
+    let tasks = [node.sleeper(1), node.singleton(2)];
     leader.assign(&tasks).await;
     leader.until(&tasks, TaskState::Running).await;
     tokio::time::sleep(CUT_OFF_AFTER).await;

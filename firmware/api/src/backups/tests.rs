@@ -19,7 +19,7 @@ async fn due_backups_run_once_and_a_failure_is_reported_until_it_is_fixed() {
     ] {
         let labels = json!({"bramble.backup": "@yearly", "bramble.backup.to": target});
         let volume = json!({"Name": name, "Labels": labels});
-        assert_eq!(world.board(1).post("/volumes/create", &volume).await.status, 201);
+        assert_eq!(world.node(1).post("/volumes/create", &volume).await.status, 201);
     }
     let control = world.control(1);
     for _ in 0..2 {
@@ -28,19 +28,19 @@ async fn due_backups_run_once_and_a_failure_is_reported_until_it_is_fixed() {
         for worker in workers.into_values() {
             worker.await.unwrap();
         }
-        let listed = world.board(2).get("/bramble/backups/files").await.json();
+        let listed = world.node(2).get("/bramble/backups/files").await.json();
         assert_eq!(listed["Backups"].as_array().unwrap().len(), 2, "{listed}");
         let [films, mail] = control.backups.warnings().try_into().unwrap();
         assert!(films.contains("films is not protected") && films.contains("same disk"), "{films}");
         assert!(mail.contains("mail") && mail.contains("mounted"), "{mail}");
     }
     let listed =
-        world.board(1).get("/bramble/backups/files?location=board2/backups:of/songs").await;
+        world.node(1).get("/bramble/backups/files?location=board2/backups:of/songs").await;
     assert!(listed.json()["Backups"][0]["File"].as_str().unwrap().starts_with("songs-"));
-    let storage = world.board(2).get("/bramble/storage").await.json();
+    let storage = world.node(2).get("/bramble/storage").await.json();
     assert!(storage["Volumes"].to_string().contains("volume mail is not backed up"), "{storage}");
     fs::create_dir(unmounted).unwrap();
-    assert_eq!(world.board(1).post("/bramble/volumes/mail/backups", &json!({})).await.status, 200);
+    assert_eq!(world.node(1).post("/bramble/volumes/mail/backups", &json!({})).await.status, 200);
     assert_eq!(control.backups.warnings_by_volume(), BTreeMap::new());
 }
 
@@ -50,9 +50,9 @@ async fn backups_from_the_previous_release_do_not_replace_each_other() {
     let path =
         "/bramble/volumes/backups/backups?of=db&file=db-20261222T0300Z.tar.gz&keep=1&folder=";
     for _ in 0..2 {
-        assert_eq!(world.board(1).send("PUT", path, b"data".to_vec()).await.json(), 4);
+        assert_eq!(world.node(1).send("PUT", path, b"data".to_vec()).await.json(), 4);
     }
-    let listed = world.board(1).get("/bramble/backups/files").await.json();
+    let listed = world.node(1).get("/bramble/backups/files").await.json();
     assert_eq!(listed["Backups"].as_array().unwrap().len(), 2, "{listed}");
 }
 
@@ -63,7 +63,7 @@ async fn a_volume_is_replaced_only_while_it_is_unavailable() {
         node.description.capabilities = SchemaCapabilities::own().clone();
         world.apply(vec![Command::AdmitNode(Box::new(node))]);
     }
-    let (holder, other) = (world.board(2), world.board(1));
+    let (holder, other) = (world.node(2), world.node(1));
     let labels = json!({"bramble.backup": "@yearly", "bramble.backup.to": "board1/saved:"});
     holder.post("/volumes/create", &json!({"Name": "db", "Labels": labels})).await;
     let id = world.control(2).engine.volumes().identity("db").await.unwrap().id;
@@ -91,7 +91,7 @@ async fn a_volume_is_replaced_only_while_it_is_unavailable() {
 #[tokio::test]
 async fn a_generated_recovery_key_is_found_in_a_file_that_windows_saved() {
     let world = World::new(1);
-    let (node, path) = (world.board(1), "/bramble/cluster/recovery-key/check");
+    let (node, path) = (world.node(1), "/bramble/cluster/recovery-key/check");
     let key = node.post("/bramble/cluster/recovery-key", &json!({})).await.json();
     let text = format!("\u{feff}# home\r\n{}\r\n", key.as_str().unwrap().to_lowercase());
     let file: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();

@@ -105,7 +105,7 @@ fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), C
         "networkmode" => {
             request.network = match value {
                 "default" | "bridge" => RunNetwork::Default,
-                "host" => RunNetwork::Board,
+                "host" => RunNetwork::Host,
                 "none" => RunNetwork::Nothing,
                 _ => return Err(not_supported(name, value)),
             };

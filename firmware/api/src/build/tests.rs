@@ -24,11 +24,11 @@ fn lines(body: &[u8]) -> Vec<Value> {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_built_image_is_tagged_and_can_be_inspected() {
     let world = World::new(1);
-    let board = world.board(1);
+    let node = world.node(1);
     let file = "FROM scratch\nARG V=1\nENV A=$V\nLABEL a=b\nCMD [\"/program\"]\n";
     let query = "/build?version=1&t=mine&t=mine:2&rm=1&memory=0&ulimits=null&buildargs=%7B%22V%22%3A%222%22%7D\
                  &labels=%7B%22c%22%3A%22it%27s+%24A%22%7D&cpusetcpus=&networkmode=default&shmsize=0";
-    let built = board.send("POST", query, context(&[("Dockerfile", file)])).await;
+    let built = node.send("POST", query, context(&[("Dockerfile", file)])).await;
     let told = lines(&built.body);
     assert_eq!(built.status, 200, "{told:?}");
     assert_eq!(told[0]["stream"], "Step 1/6 : FROM scratch\n");
@@ -38,16 +38,16 @@ async fn a_built_image_is_tagged_and_can_be_inspected() {
         "{said:?}"
     );
     let id = told.iter().find_map(|line| line["aux"]["ID"].as_str()).expect("an id");
-    let inspected = board.get("/images/mine:2/json").await.json();
+    let inspected = node.get("/images/mine:2/json").await.json();
     assert_eq!(inspected["Id"], id);
     let config = &inspected["Config"];
     assert_eq!(config["Labels"], json!({"a": "b", "c": "it's $A"}));
     assert!(config["Env"].as_array().expect("a list").contains(&json!("A=2")), "{config}");
 
     let quiet = format!("{query}&q=1");
-    let again = board.send("POST", &quiet, context(&[("Dockerfile", file)])).await;
+    let again = node.send("POST", &quiet, context(&[("Dockerfile", file)])).await;
     assert_eq!(lines(&again.body), [json!({"stream": format!("{id}\n")})], "nothing is new");
-    let pruned = board.post("/build/prune", &Value::Null).await.json();
+    let pruned = node.post("/build/prune", &Value::Null).await.json();
     assert_eq!(pruned["CachesDeleted"].as_array().map(Vec::len), Some(5), "{pruned}");
 }
 
@@ -56,27 +56,27 @@ async fn a_built_image_is_tagged_and_can_be_inspected() {
 async fn a_build_uses_a_base_image_from_another_node() {
     let (world, _directories) = World::with_disks(3);
     let file = context(&[("Dockerfile", "FROM scratch\nENV A=1\n")]);
-    assert_eq!(world.board(1).send("POST", "/build?t=base", file).await.status, 200);
+    assert_eq!(world.node(1).send("POST", "/build?t=base", file).await.status, 200);
     let file = context(&[("Dockerfile", "FROM base\nLABEL b=c\n")]);
-    let built = world.board(2).send("POST", "/build?t=app", file).await;
+    let built = world.node(2).send("POST", "/build?t=app", file).await;
     let told = lines(&built.body);
     assert!(
         told.iter().any(|line| line["stream"] == "Successfully tagged app:latest\n"),
         "{told:?}"
     );
     assert!(!String::from_utf8_lossy(&built.body).contains("Pulling"), "{told:?}");
-    let here = world.board(2).get("/images/base/json?node=board2").await.json();
+    let here = world.node(2).get("/images/base/json?node=board2").await.json();
     assert_eq!(here["Config"]["Env"][1], "A=1", "{here}");
     // Fetch the image the way container creation does.
     assert!(bring(&world.control(3), "app").await.is_some());
-    assert_eq!(world.board(3).get("/images/app/json?node=board3").await.status, 200);
+    assert_eq!(world.node(3).get("/images/app/json?node=board3").await.status, 200);
     // A tag moved on another node replaces a fetched copy, but not a locally built image.
     let file = context(&[("Dockerfile", "FROM scratch\nENV A=2\n")]);
-    assert_eq!(world.board(1).send("POST", "/build?t=base", file).await.status, 200);
+    assert_eq!(world.node(1).send("POST", "/build?t=base", file).await.status, 200);
     let newer = bring(&world.control(1), "base").await;
     assert_eq!(bring(&world.control(2), "base").await, newer);
     let file = context(&[("Dockerfile", "FROM scratch\nENV A=3\n")]);
-    assert_eq!(world.board(2).send("POST", "/build?t=base", file).await.status, 200);
+    assert_eq!(world.node(2).send("POST", "/build?t=base", file).await.status, 200);
     assert_ne!(bring(&world.control(2), "base").await, newer);
     assert_eq!(bring(&world.control(1), "base").await, newer);
 }
@@ -126,9 +126,9 @@ async fn a_remote_context_is_fetched() {
         [("file", "file"), ("context.tar", "archive"), ("me/app.git%23v1:part", "git")]
     {
         let query = format!("/build?t=mine&remote=http://{address}/{path}");
-        let built = world.board(1).send("POST", &query, Vec::new()).await;
+        let built = world.node(1).send("POST", &query, Vec::new()).await;
         assert_eq!(built.status, 200, "{}", String::from_utf8_lossy(&built.body));
-        let image = world.board(1).get("/images/mine/json").await.json();
+        let image = world.node(1).get("/images/mine/json").await.json();
         assert_eq!(image["Config"]["Labels"]["of"], label);
     }
     for (remote, reason) in [
@@ -137,7 +137,7 @@ async fn a_remote_context_is_fetched() {
         ("../context".to_owned(), "invalid build context"),
     ] {
         let path = format!("/build?remote={remote}");
-        let refused = world.board(1).send("POST", &path, Vec::new()).await;
+        let refused = world.node(1).send("POST", &path, Vec::new()).await;
         assert!(refused.message().contains(reason), "{}", refused.message());
     }
 }
@@ -146,7 +146,7 @@ async fn a_remote_context_is_fetched() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn invalid_builds_are_rejected_with_a_reason() {
     let world = World::new(1);
-    let board = world.board(1);
+    let node = world.node(1);
     for (query, files, status, reason) in [
         ("", &[("Dockerfile", "FOO bar")][..], 400, "unknown instruction: FOO"),
         ("", &[("a", "b")], 400, "Cannot locate specified Dockerfile: Dockerfile"),
@@ -158,12 +158,12 @@ async fn invalid_builds_are_rejected_with_a_reason() {
         ("&t=Bad", &[], 400, "Bad"),
     ] {
         let path = format!("/build?{query}");
-        let refused = board.send("POST", &path, context(files)).await;
+        let refused = node.send("POST", &path, context(files)).await;
         assert_eq!(refused.status, status, "{query}: {}", refused.message());
         assert!(refused.message().contains(reason), "{query}: {}", refused.message());
     }
     let file = [("Dockerfile", "FROM localhost:1/none")];
-    let missing = board.send("POST", "/build?q=1", context(&file)).await;
+    let missing = node.send("POST", "/build?q=1", context(&file)).await;
     let told = lines(&missing.body);
     assert_eq!(
         told[0]["stream"], "Step 1/1 : FROM localhost:1/none\nPulling localhost:1/none:latest\n",
@@ -173,6 +173,6 @@ async fn invalid_builds_are_rejected_with_a_reason() {
     let error = told[1]["error"].as_str().expect("a string");
     assert!(error.contains("registry localhost:1 cannot be reached"), "{error}");
     for path in ["/grpc", "/session"] {
-        assert_eq!(board.post(path, &Value::Null).await.status, 501);
+        assert_eq!(node.post(path, &Value::Null).await.status, 501);
     }
 }

@@ -255,7 +255,7 @@ fn networks(map: &NetworkMap, task: &AssignedTask) -> BTreeMap<String, Value> {
     let builtin = match task.spec.network() {
         ContainerNetwork::Own if !task.attachments.is_empty() => None,
         // A task has no address until the cluster has networks, and uses the host network.
-        ContainerNetwork::Own | ContainerNetwork::Board => builtin::find("host"),
+        ContainerNetwork::Own | ContainerNetwork::Host => builtin::find("host"),
         ContainerNetwork::Nothing => builtin::find("none"),
     };
     if let Some(network) = builtin {

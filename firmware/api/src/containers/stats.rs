@@ -129,7 +129,7 @@ fn cpu(look: &Look) -> Value {
         cpu["cpu_usage"]["percpu_usage"] = processors.collect();
     }
     if look.at.is_some() {
-        cpu["system_cpu_usage"] = nanoseconds(usage.board_cpu).into();
+        cpu["system_cpu_usage"] = nanoseconds(usage.host_cpu).into();
         cpu["online_cpus"] = usage.processors.into();
     }
     cpu
@@ -208,9 +208,9 @@ mod tests {
         let number = |path: &str| stats.pointer(path).and_then(Value::as_f64).unwrap_or(0.0);
         let used = number("/cpu_stats/cpu_usage/total_usage")
             - number("/precpu_stats/cpu_usage/total_usage");
-        let board =
+        let node =
             number("/cpu_stats/system_cpu_usage") - number("/precpu_stats/system_cpu_usage");
-        used / board * number("/cpu_stats/online_cpus") * 100.0
+        used / node * number("/cpu_stats/online_cpus") * 100.0
     }
 
     #[test]
@@ -219,7 +219,7 @@ mod tests {
             at: Some(Timestamp::from_millis(seconds * 1_000)),
             usage: Usage {
                 cpu: Duration::from_millis(500 * seconds),
-                board_cpu: Duration::from_secs(4 * seconds),
+                host_cpu: Duration::from_secs(4 * seconds),
                 processors: 4,
                 pids: 2,
                 interfaces: BTreeMap::from([("eth0".to_owned(), [1, 2, 3, 4, 5, 6, 7, 8])]),

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::listed::Listed;
 use crate::fixture::{
-    FakeBoard, World,
+    FakeNode, World,
     containers::{ended, running},
     create, web,
 };
@@ -19,9 +19,9 @@ use crate::fixture::{
 async fn the_list_shows_local_containers() {
     let world = World::new(1);
     let containers = vec![running(), ended()];
-    world.add_board(1, FakeBoard { containers, ..FakeBoard::new(1) });
-    let board = world.board(1);
-    let shown = board.get("/containers/json").await.json();
+    world.add_node(1, FakeNode { containers, ..FakeNode::new(1) });
+    let node = world.node(1);
+    let shown = node.get("/containers/json").await.json();
     assert_eq!(shown.as_array().map(Vec::len), Some(1));
     let name = format!("/web.1.{}", TaskId::from_random(1));
     assert_eq!((&shown[0]["Names"][0], &shown[0]["State"]), (&json!(name), &json!("running")));
@@ -34,9 +34,9 @@ async fn the_list_shows_local_containers() {
         "IPPrefixLen": 16,
     }});
     assert_eq!(shown[0]["NetworkSettings"]["Networks"], places);
-    let all = board.get("/containers/json?all=1").await.json();
+    let all = node.get("/containers/json?all=1").await.json();
     assert_eq!(all.as_array().map(Vec::len), Some(2));
-    let info = board.get("/info").await.json();
+    let info = node.get("/info").await.json();
     assert_eq!((&info["ContainersRunning"], &info["ContainersStopped"]), (&json!(1), &json!(1)));
 }
 
@@ -55,8 +55,8 @@ async fn the_status_includes_its_duration() {
 #[tokio::test]
 async fn a_task_shows_its_effective_spec() {
     let world = World::new(1);
-    world.add_board(1, FakeBoard { containers: vec![running(), ended()], ..FakeBoard::new(1) });
-    let (node, control) = (world.board(1), world.control(1));
+    world.add_node(1, FakeNode { containers: vec![running(), ended()], ..FakeNode::new(1) });
+    let (node, control) = (world.node(1), world.control(1));
     let image = ImageConfig {
         env: vec!["A=image".to_owned()],
         exposed_ports: BTreeSet::from(["80/tcp".to_owned()]),
@@ -81,12 +81,12 @@ async fn a_task_shows_its_effective_spec() {
 #[tokio::test]
 async fn a_slot_names_its_current_container_on_any_node() {
     let world = World::new(2);
-    world.add_board(1, FakeBoard { containers: vec![ended()], ..FakeBoard::new(1) });
-    world.add_board(2, FakeBoard { containers: vec![running(), ended()], ..FakeBoard::new(2) });
-    world.run_task(create(&world.board(1), &web()).await, 1, 2);
+    world.add_node(1, FakeNode { containers: vec![ended()], ..FakeNode::new(1) });
+    world.add_node(2, FakeNode { containers: vec![running(), ended()], ..FakeNode::new(2) });
+    world.run_task(create(&world.node(1), &web()).await, 1, 2);
     for node in [1, 2] {
-        let shown = world.board(node).get("/containers/web.1/json").await.json();
+        let shown = world.node(node).get("/containers/web.1/json").await.json();
         assert_eq!(shown["Id"], running().id.to_string());
-        assert_eq!(world.board(node).get("/containers/web.2/json").await.status, 404);
+        assert_eq!(world.node(node).get("/containers/web.2/json").await.status, 404);
     }
 }

@@ -24,7 +24,7 @@ const BY_USER: [&str; 11] =
     ["user", "pid", "%cpu", "%mem", "vsz", "rss", "tty=TTY", "stat", "start", "time", "command"];
 
 /// Node-wide values that columns need.
-struct Board {
+struct HostInfo {
     now: Timestamp,
     memory_bytes: u64,
 }
@@ -32,7 +32,7 @@ struct Board {
 /// A column's title and formatter.
 struct Column {
     title: String,
-    value: fn(&Process, &Board) -> String,
+    value: fn(&Process, &HostInfo) -> String,
 }
 
 /// `GET /containers/{id}/top`
@@ -43,10 +43,10 @@ pub(super) async fn top(
 ) -> Result<Json<Value>, ApiError> {
     let columns = columns(parameters.get("ps_args").unwrap_or(USUAL))?;
     let run = Subject::find(&control, &id)?.running()?;
-    let board =
-        Board { now: now(), memory_bytes: control.node.facts().description.resources.memory_bytes };
+    let host =
+        HostInfo { now: now(), memory_bytes: control.node.facts().description.resources.memory_bytes };
     let processes = control.containers.processes(run).await;
-    let row = |process| columns.iter().map(|it| (it.value)(process, &board)).collect::<Vec<_>>();
+    let row = |process| columns.iter().map(|it| (it.value)(process, &host)).collect::<Vec<_>>();
     let titles: Vec<&str> = columns.iter().map(|column| column.title.as_str()).collect();
     let rows: Vec<_> = processes.iter().map(row).collect();
     Ok(Json(json!({"Titles": titles, "Processes": rows})))
@@ -85,25 +85,25 @@ fn unknown(word: &str) -> ControlError {
 /// Looks up a column by name, with an optional custom title: `pid=NUMBER`.
 fn column(name: &str, is_full: bool) -> Result<Column, ControlError> {
     let (name, own) = name.split_once('=').map_or((name, None), |(name, own)| (name, Some(own)));
-    let (title, value): (&str, fn(&Process, &Board) -> String) = match name {
+    let (title, value): (&str, fn(&Process, &HostInfo) -> String) = match name {
         "pid" => ("PID", |it, _| it.pid.to_string()),
         "ppid" => ("PPID", |it, _| it.parent.to_string()),
         "pgid" | "pgrp" => ("PGID", |it, _| it.group.to_string()),
         "uid" | "euid" => ("UID", |it, _| it.user.to_string()),
         "user" | "euser" | "uname" if is_full => ("UID", |it, _| user(it)),
         "user" | "euser" | "uname" => ("USER", |it, _| user(it)),
-        "c" => ("C", |it, board| share(it, board).trunc().to_string()),
-        "%cpu" | "pcpu" => ("%CPU", |it, board| format!("{:.1}", share(it, board))),
-        "%mem" | "pmem" => ("%MEM", |it, board| format!("{:.1}", memory_share(it, board))),
+        "c" => ("C", |it, host| share(it, host).trunc().to_string()),
+        "%cpu" | "pcpu" => ("%CPU", |it, host| format!("{:.1}", share(it, host))),
+        "%mem" | "pmem" => ("%MEM", |it, host| format!("{:.1}", memory_share(it, host))),
         "vsz" | "vsize" => ("VSZ", |it, _| (it.virtual_bytes / 1_024).to_string()),
         "rss" => ("RSS", |it, _| (it.resident_bytes / 1_024).to_string()),
         "tty" | "tt" | "tname" => (if is_full { "TTY" } else { "TT" }, |it, _| terminal(it)),
         "stat" | "s" | "state" => ("STAT", |it, _| it.state.to_string()),
-        "stime" => ("STIME", |it, board| started(it, board)),
-        "start" | "start_time" => ("START", |it, board| started(it, board)),
+        "stime" => ("STIME", |it, host| started(it, host)),
+        "start" | "start_time" => ("START", |it, host| started(it, host)),
         "time" | "cputime" => ("TIME", |it, _| clock(it.cpu)),
-        "etime" => ("ELAPSED", |it, board| clock(age(it, board))),
-        "etimes" => ("ELAPSED", |it, board| age(it, board).as_secs().to_string()),
+        "etime" => ("ELAPSED", |it, host| clock(age(it, host))),
+        "etimes" => ("ELAPSED", |it, host| age(it, host).as_secs().to_string()),
         "ni" | "nice" => ("NI", |it, _| it.nice.to_string()),
         "nlwp" | "thcount" => ("NLWP", |it, _| it.threads.to_string()),
         "comm" | "ucmd" | "ucomm" => ("COMMAND", |it, _| it.name.clone()),
@@ -119,18 +119,18 @@ fn user(process: &Process) -> String {
     if process.user == 0 { "root".to_owned() } else { process.user.to_string() }
 }
 
-fn age(process: &Process, board: &Board) -> Duration {
-    board.now.since(process.started_at)
+fn age(process: &Process, host: &HostInfo) -> Duration {
+    host.now.since(process.started_at)
 }
 
 /// Lifetime CPU usage in percent.
-fn share(process: &Process, board: &Board) -> f64 {
-    let age = age(process, board).as_secs_f64();
+fn share(process: &Process, host: &HostInfo) -> f64 {
+    let age = age(process, host).as_secs_f64();
     if age > 0.0 { process.cpu.as_secs_f64() * 100.0 / age } else { 0.0 }
 }
 
-fn memory_share(process: &Process, board: &Board) -> f64 {
-    let parts = process.resident_bytes.saturating_mul(1_000) / board.memory_bytes.max(1);
+fn memory_share(process: &Process, host: &HostInfo) -> f64 {
+    let parts = process.resident_bytes.saturating_mul(1_000) / host.memory_bytes.max(1);
     f64::from(u32::try_from(parts).unwrap_or(u32::MAX)) / 10.0
 }
 
@@ -146,10 +146,10 @@ fn terminal(process: &Process) -> String {
 }
 
 /// The start time in UTC, or the date if the process is more than a day old.
-fn started(process: &Process, board: &Board) -> String {
+fn started(process: &Process, host: &HostInfo) -> String {
     let at = i64::try_from(process.started_at.as_millis()).ok();
     let at = at.and_then(|at| jiff::Timestamp::from_millisecond(at).ok()).unwrap_or_default();
-    let is_old = age(process, board) >= Duration::from_secs(24 * 60 * 60);
+    let is_old = age(process, host) >= Duration::from_secs(24 * 60 * 60);
     at.strftime(if is_old { "%b%d" } else { "%H:%M" }).to_string()
 }
 
@@ -179,10 +179,10 @@ mod tests {
     }
 
     fn shown(arguments: &str) -> (String, String) {
-        let board = Board { now: Timestamp::from_millis(1_900_000), memory_bytes: 20_480 };
+        let host = HostInfo { now: Timestamp::from_millis(1_900_000), memory_bytes: 20_480 };
         let columns = columns(arguments).unwrap();
         let titles: Vec<_> = columns.iter().map(|column| column.title.clone()).collect();
-        let values: Vec<_> = columns.iter().map(|it| (it.value)(&process(), &board)).collect();
+        let values: Vec<_> = columns.iter().map(|it| (it.value)(&process(), &host)).collect();
         (titles.join(" "), values.join(" "))
     }
 

@@ -7,9 +7,9 @@ use crate::fixture::{World, create, web};
 #[tokio::test]
 async fn credentials_are_issued_listed_and_revoked_on_any_node() {
     let world = World::new(3);
-    let board = world.board(2);
+    let node = world.node(2);
     let wanted = json!({"name": "laptop", "is_read_only": true, "days": 7});
-    let bundle = board.post("/bramble/accesses", &wanted).await;
+    let bundle = node.post("/bramble/accesses", &wanted).await;
     assert_eq!(bundle.status, 200);
     let bundle = bundle.json();
     for (part, begins) in [
@@ -19,13 +19,13 @@ async fn credentials_are_issued_listed_and_revoked_on_any_node() {
     ] {
         assert!(bundle[part].as_str().is_some_and(|text| text.starts_with(begins)), "{part}");
     }
-    let again = board.post("/bramble/accesses", &wanted).await;
+    let again = node.post("/bramble/accesses", &wanted).await;
     assert_eq!(again.status, 409, "{}", again.message());
-    let listed = world.board(3).get("/bramble/accesses").await.json();
+    let listed = world.node(3).get("/bramble/accesses").await.json();
     assert_eq!((&listed[0]["name"], &listed[0]["is_read_only"]), (&json!("laptop"), &json!(true)));
     assert_eq!(listed[0]["expires_at"], "2026-01-08T00:00:00Z");
-    assert_eq!(world.board(3).delete("/bramble/accesses/laptop").await.status, 204);
-    assert_eq!(world.board(1).delete("/bramble/accesses/laptop").await.status, 404);
+    assert_eq!(world.node(3).delete("/bramble/accesses/laptop").await.status, 204);
+    assert_eq!(world.node(1).delete("/bramble/accesses/laptop").await.status, 404);
     assert!(world.state().credentials().is_empty());
 }
 
@@ -34,7 +34,7 @@ async fn credentials_need_a_valid_name_and_lifetime() {
     let world = World::new(1);
     for (name, days) in [("", 7), ("my laptop", 7), ("laptop", 0), ("laptop", 100_000)] {
         let wanted = json!({"name": name, "is_read_only": false, "days": days});
-        assert_eq!(world.board(1).post("/bramble/accesses", &wanted).await.status, 400, "{name}");
+        assert_eq!(world.node(1).post("/bramble/accesses", &wanted).await.status, 400, "{name}");
     }
 }
 
@@ -44,7 +44,7 @@ async fn any_node_issues_a_bundle() {
     for number in [1, 3] {
         let name = format!("laptop-{number}");
         let bundle = json!({"name": name, "is_read_only": false, "days": 30});
-        let bundle = world.board(number).post("/bramble/accesses", &bundle).await.json();
+        let bundle = world.node(number).post("/bramble/accesses", &bundle).await.json();
         let bundle: Bundle = serde_json::from_value(bundle).expect("a bundle");
         assert!(!format!("{bundle:?}").contains("PRIVATE"));
         assert!(world.state().credential_by_name(&name).is_some());
@@ -54,13 +54,13 @@ async fn any_node_issues_a_bundle() {
 #[tokio::test]
 async fn read_only_clients_cannot_make_changes() {
     let world = World::new(3);
-    create(&world.board(1), &web()).await;
+    create(&world.node(1), &web()).await;
     for number in 1..=3 {
         let ask = async |method: &str, path: &str| {
             let request = axum::http::Request::builder().method(method).uri(path);
             let request = request.header(READ_ONLY, "1").header("Content-Type", "application/json");
             let request = request.body(axum::body::Body::from("{}")).expect("a request");
-            world.board(number).request(request).await
+            world.node(number).request(request).await
         };
         assert_eq!(ask("GET", "/services/web").await.status, 200);
         let swarm = ask("GET", "/swarm").await;
@@ -92,7 +92,7 @@ async fn read_only_clients_cannot_make_changes() {
 async fn metrics_credentials_match_nothing_that_an_older_node_checks() {
     let world = World::new(2);
     let request = json!({"name": "prometheus", "days": 1});
-    let bundle = world.board(2).post("/bramble/metrics/credentials", &request).await.json();
+    let bundle = world.node(2).post("/bramble/metrics/credentials", &request).await.json();
     let (state, token) = (world.state(), bundle["token"].as_str().expect("a token"));
     let credential =
         bramble_cluster::ClientCredential::clone(state.credential_by_name("prometheus").expect("issued"));

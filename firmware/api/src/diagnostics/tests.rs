@@ -9,20 +9,20 @@ async fn the_named_node_responds_without_a_leader() {
     let world = World::new(3);
     world.lead(None);
     let path = "/bramble/node/logs?node=board3&source=kernel&follow=1&tail=7&since=1.5";
-    let line = world.board(1).get(path).await.json();
+    let line = world.node(1).get(path).await.json();
     let (source, since) = (NodeLogSource::Kernel, Duration::from_millis(1_500));
     let query = NodeLogQuery { source, follow: true, tail: Some(7), since };
     assert_eq!(line, serde_json::json!({"time": "3", "text": format!("{query:?}")}));
 
     let path = format!("/bramble/node/diagnostics?node={}", node_id(2));
-    let report: NodeReport = serde_json::from_slice(&world.board(1).get(&path).await.body).unwrap();
+    let report: NodeReport = serde_json::from_slice(&world.node(1).get(&path).await.body).unwrap();
     assert_eq!(report.hostname, "board2");
     assert!(report.metrics.contains("node_load1") && !report.metrics.contains("container_label"));
 }
 
 #[tokio::test]
 async fn invalid_queries_name_the_parameter() {
-    let board = World::new(1).board(1);
+    let node = World::new(1).node(1);
     for (query, status, message) in [
         ("source=syslog", 400, "invalid source: expected daemon, kernel or panic"),
         ("tail=-1", 400, "invalid tail: expected a number or all"),
@@ -30,16 +30,16 @@ async fn invalid_queries_name_the_parameter() {
         ("node=pi-9", 404, "node pi-9 not found"),
         ("node=", 404, "node  not found"),
     ] {
-        let answer = board.get(&format!("/bramble/node/logs?{query}")).await;
+        let answer = node.get(&format!("/bramble/node/logs?{query}")).await;
         assert_eq!((answer.status, answer.message().as_str()), (status, message));
     }
 }
 
 #[tokio::test]
 async fn read_only_credentials_are_refused() {
-    let board = World::new(1).board(1);
+    let node = World::new(1).node(1);
     for path in ["/bramble/node/logs", "/bramble/node/diagnostics"] {
         let request = Request::get(path).header(READ_ONLY, "1").body(Body::empty()).unwrap();
-        assert_eq!(board.request(request).await.status, 403, "{path}");
+        assert_eq!(node.request(request).await.status, 403, "{path}");
     }
 }

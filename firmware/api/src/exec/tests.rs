@@ -3,7 +3,7 @@ use bramble_control::exec::record;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::fixture::{FakeBoard, World, containers, node_id};
+use crate::fixture::{FakeNode, World, containers, node_id};
 
 /// A process's output and exit code.
 #[derive(Debug, PartialEq, Eq)]
@@ -14,16 +14,16 @@ struct Said {
 }
 
 /// Two nodes; the container is on the second.
-fn boards() -> std::sync::Arc<World> {
+fn nodes() -> std::sync::Arc<World> {
     let world = World::new(2);
     let containers = vec![containers::running(), containers::ended()];
-    world.add_board(2, FakeBoard { containers, ..FakeBoard::new(2) });
+    world.add_node(2, FakeNode { containers, ..FakeNode::new(2) });
     world
 }
 
 /// Runs `sh -c line` through a node, with `input` on stdin.
-async fn exec(world: &World, board: u8, line: &str, input: &[u8]) -> Said {
-    let client = world.board(board);
+async fn exec(world: &World, node: u8, line: &str, input: &[u8]) -> Said {
+    let client = world.node(node);
     let container = containers::running().id;
     let asked = json!({
         "Cmd": ["sh", "-c", line],
@@ -35,7 +35,7 @@ async fn exec(world: &World, board: u8, line: &str, input: &[u8]) -> Said {
     assert_eq!(created.status, 201, "{}", created.message());
     let id = created.json()["Id"].as_str().expect("an id").to_owned();
     assert_eq!(record::node(&id), Some(node_id(2)), "it belongs to the container's node");
-    let (head, said) = converse(world, board, &id, input).await;
+    let (head, said) = converse(world, node, &id, input).await;
     assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
     let inspected = client.get(&format!("/exec/{id}/json")).await.json();
     let (output, error) = unframed(&said);
@@ -43,8 +43,8 @@ async fn exec(world: &World, board: u8, line: &str, input: &[u8]) -> Said {
 }
 
 /// Starts an exec on a new connection, and returns the response headers and the data after them.
-async fn converse(world: &World, board: u8, id: &str, input: &[u8]) -> (String, Vec<u8>) {
-    let stream = world.dial(node_id(board)).expect("a node");
+async fn converse(world: &World, node: u8, id: &str, input: &[u8]) -> (String, Vec<u8>) {
+    let stream = world.dial(node_id(node)).expect("a node");
     let (mut listening, mut speaking) = tokio::io::split(stream);
     let head = format!(
         "POST /v1.45/exec/{id}/start HTTP/1.1\r\nHost: docker\r\n\
@@ -85,21 +85,21 @@ fn unframed(mut bytes: &[u8]) -> (String, String) {
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 async fn exec_streams_work_through_any_node() {
-    let world = boards();
-    for board in [1, 2] {
+    let world = nodes();
+    for node in [1, 2] {
         let line = "tr a-z A-Z; echo oops >&2; exit 3";
-        let said = exec(&world, board, line, b"hello").await;
+        let said = exec(&world, node, line, b"hello").await;
         let expected =
             Said { output: "HELLO".to_owned(), error: "oops\n".to_owned(), code: json!(3) };
-        assert_eq!(said, expected, "node {board}");
+        assert_eq!(said, expected, "node {node}");
     }
 }
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 async fn a_client_without_an_upgrade_receives_output() {
-    let world = boards();
-    let client = world.board(1);
+    let world = nodes();
+    let client = world.node(1);
     let path = format!("/containers/{}/exec", containers::running().id);
     let asked = json!({"Cmd": ["echo", "hello"], "AttachStdout": true});
     let created = client.post(&path, &asked).await.json();
@@ -111,7 +111,7 @@ async fn a_client_without_an_upgrade_receives_output() {
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 async fn large_streams_are_copied_in_both_directions_concurrently() {
-    let world = boards();
+    let world = nodes();
     let input = "0123456789abcde\n".repeat(256 * 1_024);
     let said = exec(&world, 1, "cat", input.as_bytes()).await;
     assert!(said.output == input && said.code == json!(0));
@@ -120,7 +120,7 @@ async fn large_streams_are_copied_in_both_directions_concurrently() {
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 async fn a_background_child_does_not_delay_the_exit() {
-    let world = boards();
+    let world = nodes();
     let said = exec(&world, 2, "sleep 30 & echo $!", b"").await;
     assert_eq!(said.code, json!(0));
     // The fixture started a real host process.
@@ -130,8 +130,8 @@ async fn a_background_child_does_not_delay_the_exit() {
 
 #[tokio::test]
 async fn a_missing_program_has_the_shell_exit_code() {
-    let world = boards();
-    let client = world.board(2);
+    let world = nodes();
+    let client = world.node(2);
     let container = containers::running().id;
     let path = format!("/containers/{container}/exec");
     let created = client.post(&path, &json!({"Cmd": ["/no/such/program"]})).await.json();
@@ -146,8 +146,8 @@ async fn a_missing_program_has_the_shell_exit_code() {
 
 #[tokio::test]
 async fn invalid_execs_get_dockers_errors() {
-    let world = boards();
-    let client = world.board(1);
+    let world = nodes();
+    let client = world.node(1);
     let ask = async |name: &str, body: Value| {
         let answer = client.post(&format!("/containers/{name}/exec"), &body).await;
         (answer.status, answer.message())

@@ -24,20 +24,20 @@ fn archive_for(architecture: &str) -> Vec<u8> {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn archives_are_loaded_or_refused() {
     let world = World::new(2);
-    let board = world.board(2);
-    let loaded = board.send("POST", "/images/load", archive()).await;
+    let node = world.node(2);
+    let loaded = node.send("POST", "/images/load", archive()).await;
     let text = String::from_utf8_lossy(&loaded.body).into_owned();
     assert_eq!(loaded.status, 200, "{text}");
     assert!(text.contains("unpacking layer 1 of 1"), "{text}");
     assert!(text.ends_with("{\"stream\":\"Loaded image: whoami:latest\\n\"}\n"), "{text}");
-    let quiet = board.send("POST", "/images/load?quiet=1", archive()).await;
+    let quiet = node.send("POST", "/images/load?quiet=1", archive()).await;
     assert_eq!(quiet.body, b"{\"stream\":\"Loaded image: whoami:latest\\n\"}\n");
-    let other = board.send("POST", "/images/load?quiet=1", archive_for("s390x")).await;
+    let other = node.send("POST", "/images/load?quiet=1", archive_for("s390x")).await;
     let text = String::from_utf8_lossy(&other.body).into_owned();
     let expected =
         "whoami:latest is for linux/s390x, but your nodes are linux/arm64: none of them can run it";
     assert!(text.contains(expected), "{text}");
-    let refused = board.send("POST", "/images/load", b"this is none".to_vec()).await;
+    let refused = node.send("POST", "/images/load", b"this is none".to_vec()).await;
     // Docker's SDKs expect the error in the body.
     let said = String::from_utf8_lossy(&refused.body).into_owned();
     assert!(
@@ -50,30 +50,30 @@ async fn archives_are_loaded_or_refused() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn images_are_listed_inspected_tagged_and_removed() {
     let world = World::new(1);
-    let board = world.board(1);
-    assert_eq!(board.send("POST", "/images/load", archive()).await.status, 200);
-    let images = board.get("/images/json").await.json();
+    let node = world.node(1);
+    assert_eq!(node.send("POST", "/images/load", archive()).await.status, 200);
+    let images = node.get("/images/json").await.json();
     assert_eq!(images[0]["RepoTags"], json!(["whoami:latest"]));
     assert!(images[0]["Size"].as_u64().is_some_and(|size| size > 1_000), "{images}");
-    let inspected = board.get("/images/docker.io/library/whoami:latest/json").await.json();
+    let inspected = node.get("/images/docker.io/library/whoami:latest/json").await.json();
     assert_eq!(inspected["Config"]["Cmd"], json!(["/whoami"]));
     assert_eq!(inspected["Id"], images[0]["Id"]);
     let id = images[0]["Id"].as_str().and_then(|id| id.strip_prefix("sha256:")).expect("a digest");
-    assert_eq!(board.get(&format!("/images/{}/json", &id[..12])).await.status, 200);
-    assert_eq!(board.get("/images/nginx/json").await.status, 404);
-    assert_eq!(board.post("/images/whoami/tag?repo=fine&tag=1", &Value::Null).await.status, 201);
-    assert_eq!(board.post("/images/whoami/tag?repo=Bad&tag=1", &Value::Null).await.status, 400);
-    let untagged = board.delete("/images/whoami").await.json();
+    assert_eq!(node.get(&format!("/images/{}/json", &id[..12])).await.status, 200);
+    assert_eq!(node.get("/images/nginx/json").await.status, 404);
+    assert_eq!(node.post("/images/whoami/tag?repo=fine&tag=1", &Value::Null).await.status, 201);
+    assert_eq!(node.post("/images/whoami/tag?repo=Bad&tag=1", &Value::Null).await.status, 400);
+    let untagged = node.delete("/images/whoami").await.json();
     assert_eq!(untagged, json!([{"Untagged": "whoami:latest"}]));
-    let removed = board.delete("/images/fine:1").await.json();
+    let removed = node.delete("/images/fine:1").await.json();
     assert_eq!(removed[0]["Untagged"], "fine:1");
     assert!(removed[1]["Deleted"].is_string(), "{removed}");
-    assert_eq!(board.delete("/images/fine:1").await.status, 404);
-    assert_eq!(board.get("/images/json").await.json(), json!([]));
-    let pulled = board.post("/images/create?fromImage=localhost:1/a&tag=1", &Value::Null).await;
+    assert_eq!(node.delete("/images/fine:1").await.status, 404);
+    assert_eq!(node.get("/images/json").await.json(), json!([]));
+    let pulled = node.post("/images/create?fromImage=localhost:1/a&tag=1", &Value::Null).await;
     assert_eq!(pulled.status, 500);
     assert!(pulled.message().contains("registry localhost:1 cannot be reached"));
-    let pulled = board.post("/images/create?fromSrc=-", &Value::Null).await;
+    let pulled = node.post("/images/create?fromSrc=-", &Value::Null).await;
     assert_eq!(pulled.status, 400, "this is no archive");
 }
 
@@ -81,7 +81,7 @@ async fn images_are_listed_inspected_tagged_and_removed() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn an_image_on_another_node_is_inspected_saved_tagged_and_pruned() {
     let (world, _disks) = World::with_disks(3);
-    let (holder, other) = (world.board(2), world.board(3));
+    let (holder, other) = (world.node(2), world.node(3));
     assert_eq!(holder.send("POST", "/images/load", archive()).await.status, 200);
     let inspected = other.get("/images/whoami/json").await.json();
     assert_eq!(inspected["Config"]["Cmd"], json!(["/whoami"]));

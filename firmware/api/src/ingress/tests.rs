@@ -25,7 +25,7 @@ fn routed(name: &str) -> Value {
 #[tokio::test]
 async fn a_route_is_listed_and_a_second_claim_is_refused_even_with_older_nodes() {
     for (world, state) in [(updated(), "starting"), (World::new(2), "blocked")] {
-        let node = world.board(2);
+        let node = world.node(2);
         create(&node, &routed("photos")).await;
         let refusal = node.post("/services/create", &routed("other")).await;
         assert!(refusal.message().contains("already routed to service photos"));
@@ -40,7 +40,7 @@ async fn a_route_is_listed_and_a_second_claim_is_refused_even_with_older_nodes()
 #[tokio::test]
 async fn settings_change_one_at_a_time_and_invalid_ones_change_nothing() {
     let world = updated();
-    let node = world.board(2);
+    let node = world.node(2);
     for valid in [json!({"HttpPort": 8080}), json!({"TrustedSubnets": ["192.168.1.1"]})] {
         assert_eq!(node.post(SETTINGS, &valid).await.status, 200);
     }

@@ -9,20 +9,20 @@ use crate::fixture::{World, node_id};
 async fn a_viewer_gets_a_snapshot_and_then_changes() {
     let world = World::new(2);
     // A follower proxies the leader's stream.
-    let mut lines = world.board(2).follow("/bramble/live").await;
+    let mut lines = world.node(2).follow("/bramble/live").await;
     let first: Value =
         serde_json::from_str(&lines.line().await.expect("a line")).expect("it is JSON");
-    let board = format!("board {}", node_id(1));
-    assert_eq!(first["put"][&board]["role"], "leader", "{first}");
+    let node = format!("board {}", node_id(1));
+    assert_eq!(first["put"][&node]["role"], "leader", "{first}");
     let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "whoami"}}});
-    let created = world.board(1).post("/services/create", &spec).await;
+    let created = world.node(1).post("/services/create", &spec).await;
     assert_eq!(created.status, 201, "{}", created.json());
     let told = async {
         loop {
             let line: Value =
                 serde_json::from_str(&lines.line().await.expect("a line")).expect("it is JSON");
             let put = line["put"].as_object().expect("only the changes").clone();
-            assert!(!put.contains_key(&board), "it is unchanged: {line}");
+            assert!(!put.contains_key(&node), "it is unchanged: {line}");
             if let Some((_, service)) = put.iter().find(|(key, _)| key.starts_with("service ")) {
                 return service["name"].clone();
             }
@@ -51,7 +51,7 @@ async fn rendering_stops_without_viewers() {
 #[tokio::test]
 async fn an_idle_live_view_sends_heartbeats() {
     let world = World::new(1);
-    let mut lines = world.board(1).follow("/bramble/live").await;
+    let mut lines = world.node(1).follow("/bramble/live").await;
     let heartbeat = async { while !lines.line().await.expect("a line").contains(r#""put":{}"#) {} };
     tokio::time::timeout(Duration::from_secs(30), heartbeat).await.expect("a heartbeat");
 }

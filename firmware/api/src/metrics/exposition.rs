@@ -58,8 +58,8 @@ mod tests {
 
     #[test]
     fn metrics_are_grouped_by_name_and_labels_are_escaped() {
-        let load = |board: &str, value| {
-            Metric::gauge("node_load1", "Load.").with(&[("board", board), ("a", "")], value)
+        let load = |node: &str, value| {
+            Metric::gauge("node_load1", "Load.").with(&[("board", node), ("a", "")], value)
         };
         let metrics = vec![
             load("pi-1", 0.5),

@@ -1,9 +1,9 @@
 use serde_json::json;
 
-use crate::fixture::{FakeBoard, World, containers::running, create, node_id, with};
+use crate::fixture::{FakeNode, World, containers::running, create, node_id, with};
 
 async fn text(world: &std::sync::Arc<World>, number: u8, path: &str) -> String {
-    let answer = world.board(number).get(path).await;
+    let answer = world.node(number).get(path).await;
     assert_eq!(answer.status, 200, "{path}");
     String::from_utf8(answer.body.to_vec()).expect("it is text")
 }
@@ -11,8 +11,8 @@ async fn text(world: &std::sync::Arc<World>, number: u8, path: &str) -> String {
 #[tokio::test]
 async fn nodes_export_their_metrics_and_the_leader_adds_the_clusters() {
     let world = World::new(2);
-    world.add_board(2, FakeBoard { containers: vec![running()], ..FakeBoard::new(2) });
-    create(&world.board(1), &with("/Name", json!("web"))).await;
+    world.add_node(2, FakeNode { containers: vec![running()], ..FakeNode::new(2) });
+    create(&world.node(1), &with("/Name", json!("web"))).await;
     let (leader, other) = (text(&world, 1, "/metrics").await, text(&world, 2, "/metrics").await);
     assert!(leader.contains("\nswarm_manager_leader 1\n"), "{leader}");
     assert!(leader.contains("\nbramble_service_tasks_desired{service_name=\"web\"} 2\n"));
@@ -29,12 +29,12 @@ async fn nodes_export_their_metrics_and_the_leader_adds_the_clusters() {
 async fn nodes_can_be_scraped_together_or_discovered() {
     let world = World::new(3);
     let all = text(&world, 2, "/metrics/cluster").await;
-    for board in ["board1", "board2", "board3"] {
-        let line = format!("\nnode_load1{{instance=\"{board}\"}} ");
-        assert!(all.contains(&line), "{board}: {all}");
+    for node in ["board1", "board2", "board3"] {
+        let line = format!("\nnode_load1{{instance=\"{node}\"}} ");
+        assert!(all.contains(&line), "{node}: {all}");
     }
     assert_eq!(all.matches("# TYPE node_load1 gauge").count(), 1);
-    let targets = world.board(1).get("/metrics/targets").await.json();
+    let targets = world.node(1).get("/metrics/targets").await.json();
     assert_eq!(targets.as_array().map(Vec::len), Some(3));
     assert_eq!(
         targets[1],

@@ -25,16 +25,16 @@ fn overlay(name: &str, field: &str, value: Value) -> Value {
     request
 }
 
-async fn create_network(board: &Client, request: &Value) -> String {
-    let answer = board.post("/networks/create", request).await;
+async fn create_network(node: &Client, request: &Value) -> String {
+    let answer = node.post("/networks/create", request).await;
     assert_eq!(answer.status, 201, "{}", String::from_utf8_lossy(&answer.body));
     answer.json()["Id"].as_str().expect("an id").to_owned()
 }
 
 /// The names of the networks that match the filters.
-async fn names(board: &Client, filters: &Value) -> Vec<String> {
+async fn names(node: &Client, filters: &Value) -> Vec<String> {
     let filters: String = form_urlencoded::byte_serialize(filters.to_string().as_bytes()).collect();
-    let answer = board.get(&format!("/networks?filters={filters}")).await;
+    let answer = node.get(&format!("/networks?filters={filters}")).await;
     assert_eq!(answer.status, 200, "{}", String::from_utf8_lossy(&answer.body));
     let networks = answer.json();
     let networks = networks.as_array().expect("a list").iter();
@@ -44,16 +44,16 @@ async fn names(board: &Client, filters: &Value) -> Vec<String> {
 #[tokio::test]
 async fn a_network_has_the_requested_settings() {
     let world = World::new(2);
-    let board = world.board(2);
+    let node = world.node(2);
     let mut request = overlay("back", "Labels", json!({"a": "b"}));
     request["Attachable"] = json!(true);
     request["IPAM"]["Config"] = json!([
         {"Subnet": "10.9.0.0/24", "IPRange": "10.9.0.128/25", "Gateway": "10.9.0.9"},
     ]);
-    let answer = board.post("/networks/create", &request).await;
+    let answer = node.post("/networks/create", &request).await;
     assert_eq!((answer.status, &answer.json()["Warning"]), (201, &json!("")));
     let id = answer.json()["Id"].clone();
-    let mut shown = board.get("/v1.47/networks/back").await.json();
+    let mut shown = node.get("/v1.47/networks/back").await.json();
     assert!(shown["Created"].take().as_str().is_some_and(|at| at.starts_with("2026-")));
     assert_eq!(
         shown,
@@ -73,42 +73,42 @@ async fn a_network_has_the_requested_settings() {
         })
     );
     let beginning = &id.as_str().expect("an id")[..12];
-    assert_eq!(board.get(&format!("/networks/{beginning}")).await.json()["Name"], "back");
+    assert_eq!(node.get(&format!("/networks/{beginning}")).await.json()["Name"], "back");
 }
 
 #[tokio::test]
 async fn a_network_without_a_driver_is_local() {
     let world = World::new(2);
-    let board = world.board(1);
+    let node = world.node(1);
     // The request that docker-py sends for a network without options.
     let python = json!({
         "Name": "two", "Driver": null, "Options": null, "IPAM": null, "CheckDuplicate": null,
     });
     for request in [bare("one"), python] {
         let name = &request["Name"];
-        let created = board.post("/networks/create", &request).await.json();
+        let created = node.post("/networks/create", &request).await.json();
         assert_eq!(created["Warning"], "", "{name}");
         let id = created["Id"].as_str().expect("an id");
-        let network = board.get(&format!("/networks/{}", &id[..12])).await.json();
+        let network = node.get(&format!("/networks/{}", &id[..12])).await.json();
         assert_eq!((&network["Name"], &network["Driver"]), (name, &json!("bridge")));
         assert_eq!(network["Scope"], "local");
-        let taken = board.post("/networks/create", &request).await;
+        let taken = node.post("/networks/create", &request).await;
         assert_eq!(taken.status, 409);
     }
     let subnet = |network: Value| network["IPAM"]["Config"][0]["Subnet"].clone();
-    assert_eq!(subnet(board.get("/networks/bridge").await.json()), "172.17.0.0/16");
-    assert_eq!(subnet(board.get("/networks/two").await.json()), "172.19.0.0/16");
-    assert_eq!(names(&world.board(2), &json!({"driver": ["bridge"]})).await, ["bridge"]);
-    let for_services = board.get("/networks/one?scope=swarm").await;
+    assert_eq!(subnet(node.get("/networks/bridge").await.json()), "172.17.0.0/16");
+    assert_eq!(subnet(node.get("/networks/two").await.json()), "172.19.0.0/16");
+    assert_eq!(names(&world.node(2), &json!({"driver": ["bridge"]})).await, ["bridge"]);
+    let for_services = node.get("/networks/one?scope=swarm").await;
     assert_eq!(for_services.status, 404);
     assert!(for_services.message().contains("--driver overlay"), "{}", for_services.message());
     let mut overlapping = bare("three");
     overlapping["IPAM"]["Config"] = json!([{"Subnet": "172.18.5.0/24"}]);
-    let refused = board.post("/networks/create", &overlapping).await;
+    let refused = node.post("/networks/create", &overlapping).await;
     assert_eq!(refused.status, 403);
     assert!(refused.message().contains("Pool overlaps"), "{}", refused.message());
-    assert_eq!(board.delete("/networks/one").await.status, 204);
-    let pruned = board.post("/networks/prune", &Value::Null).await.json();
+    assert_eq!(node.delete("/networks/one").await.status, 204);
+    let pruned = node.post("/networks/prune", &Value::Null).await.json();
     assert_eq!(pruned, json!({"NetworksDeleted": ["two"]}));
 }
 
@@ -116,20 +116,20 @@ async fn a_network_without_a_driver_is_local() {
 #[tokio::test]
 async fn a_macvlan_network_is_created_as_in_docker() {
     let world = World::new(1);
-    let board = world.board(1);
+    let node = world.node(1);
     let mut request = overlay("home", "Driver", json!("macvlan"));
     request["Options"] = json!({"parent": "eth0", "macvlan_mode": "bridge"});
     request["IPAM"]["Config"] = json!([
         {"Subnet": "192.168.1.0/24", "IPRange": "192.168.1.192/27", "Gateway": "192.168.1.1"},
     ]);
-    let answer = board.post("/networks/create", &request).await;
+    let answer = node.post("/networks/create", &request).await;
     assert_eq!((answer.status, &answer.json()["Warning"]), (201, &json!("")));
-    let shown = board.get("/networks/home").await.json();
+    let shown = node.get("/networks/home").await.json();
     assert_eq!((&shown["Driver"], &shown["Scope"]), (&json!("macvlan"), &json!("swarm")));
     assert_eq!(shown["Options"]["parent"], "eth0");
-    assert_eq!(names(&board, &json!({"driver": {"macvlan": true}})).await, ["home"]);
+    assert_eq!(names(&node, &json!({"driver": {"macvlan": true}})).await, ["home"]);
     request["Options"] = json!({"macvlan_mode": "vepa"});
-    let answer = board.post("/networks/create", &request).await;
+    let answer = node.post("/networks/create", &request).await;
     assert_eq!(answer.status, 501);
     assert_eq!(answer.message(), "macvlan_mode `vepa` is not supported: use `bridge`");
 }
@@ -137,9 +137,9 @@ async fn a_macvlan_network_is_created_as_in_docker() {
 #[tokio::test]
 async fn invalid_networks_are_rejected_without_changes() {
     let world = World::new(1);
-    let board = world.board(1);
+    let node = world.node(1);
     let config = |config: Value| json!({"Driver": "default", "Options": {}, "Config": [config]});
-    create_network(&board, &overlay("back", "IPAM", config(json!({"Subnet": "10.9.0.0/24"}))))
+    create_network(&node, &overlay("back", "IPAM", config(json!({"Subnet": "10.9.0.0/24"}))))
         .await;
     let ipam = |value| overlay("new", "IPAM", config(value));
     let mut ingress = overlay("new", "EnableIPv6", json!(true));
@@ -170,7 +170,7 @@ async fn invalid_networks_are_rejected_without_changes() {
     ];
     let before = world.state().networks().clone();
     for (request, status, words) in cases {
-        let answer = board.post("/networks/create", &request).await;
+        let answer = node.post("/networks/create", &request).await;
         let message = answer.message();
         assert_eq!(answer.status, status, "{message}");
         assert!(message.contains(words), "`{message}` should contain `{words}`");
@@ -181,9 +181,9 @@ async fn invalid_networks_are_rejected_without_changes() {
 #[tokio::test]
 async fn a_network_with_ipv6_shows_the_addresses_of_both_families() {
     let world = World::new(1);
-    let board = world.board(1);
-    create_network(&board, &overlay("back", "EnableIPv6", json!(true))).await;
-    let network = board.get("/networks/back").await.json();
+    let node = world.node(1);
+    create_network(&node, &overlay("back", "EnableIPv6", json!(true))).await;
+    let network = node.get("/networks/back").await.json();
     assert_eq!(network["EnableIPv6"], true);
     let subnet = |index: usize| -> Subnet {
         let text = network["IPAM"]["Config"][index]["Subnet"].as_str().expect("a subnet");
@@ -191,16 +191,16 @@ async fn a_network_with_ipv6_shows_the_addresses_of_both_families() {
     };
     assert!(subnet(0).is_ipv4() && !subnet(1).is_ipv4());
     let service =
-        create(&board, &with("/TaskTemplate/Networks", json!([{"Target": "back"}]))).await;
+        create(&node, &with("/TaskTemplate/Networks", json!([{"Target": "back"}]))).await;
     let task = world.run_task(service, 1, 1);
-    let network = board.get("/networks/back").await.json();
+    let network = node.get("/networks/back").await.json();
     let container = &network["Containers"][task.to_string()];
     for (field, subnet) in [("IPv4Address", subnet(0)), ("IPv6Address", subnet(1))] {
         let text = container[field].as_str().expect("a string");
         let ip = text.split_once('/').and_then(|(ip, _)| ip.parse().ok());
         assert!(ip.is_some_and(|ip| subnet.contains(ip)), "{field}: {container}");
     }
-    let tasks = board.get("/tasks").await.json();
+    let tasks = node.get("/tasks").await.json();
     let addresses = &tasks[0]["NetworksAttachments"][0]["Addresses"];
     assert_eq!(addresses, &json!([container["IPv4Address"], container["IPv6Address"]]));
 }
@@ -215,13 +215,13 @@ async fn encryption_needs_kernel_support_on_every_reachable_node() {
     };
     let request = overlay("back", "Options", json!({"encrypted": ""}));
     give_key(1);
-    let refused = world.board(1).post("/networks/create", &request).await;
+    let refused = world.node(1).post("/networks/create", &request).await;
     assert_eq!(refused.status, 501);
     assert!(refused.message().starts_with("node board2's kernel has no WireGuard"));
     give_key(2);
-    let created = world.board(1).post("/networks/create", &request).await;
+    let created = world.node(1).post("/networks/create", &request).await;
     assert_eq!((created.status, &created.json()["Warning"]), (201, &json!("")));
-    let network = world.board(1).get("/networks/back").await.json();
+    let network = world.node(1).get("/networks/back").await.json();
     assert_eq!(network["Options"], json!({"encrypted": ""}));
 }
 
@@ -231,21 +231,21 @@ async fn ignored_options_cause_warnings() {
     let options = json!({"com.docker.network.driver.mtu": "1400", "encrypted": "false"});
     let mut request = overlay("back", "Options", options);
     request["Colour"] = json!("red");
-    let created = world.board(1).post("/networks/create", &request).await.json();
+    let created = world.node(1).post("/networks/create", &request).await.json();
     let warning = created["Warning"].as_str().expect("a string");
     assert!(warning.contains("Colour: it is ignored"), "{warning}");
     assert!(warning.contains("com.docker.network.driver.mtu: it is ignored"), "{warning}");
-    let network = world.board(1).get("/networks/back").await.json();
+    let network = world.node(1).get("/networks/back").await.json();
     assert_eq!(network["Options"], json!({"com.docker.network.driver.mtu": "1400"}));
 }
 
 #[tokio::test]
 async fn list_filters_match_docker() {
     let world = World::new(1);
-    let board = world.board(1);
-    create_network(&board, &overlay("back", "Labels", json!({"tier": "2"}))).await;
-    let used = create_network(&board, &overlay("used", "Labels", json!({}))).await;
-    create(&board, &with("/TaskTemplate/Networks", json!([{"Target": used}]))).await;
+    let node = world.node(1);
+    create_network(&node, &overlay("back", "Labels", json!({"tier": "2"}))).await;
+    let used = create_network(&node, &overlay("used", "Labels", json!({}))).await;
+    create(&node, &with("/TaskTemplate/Networks", json!([{"Target": used}]))).await;
     let cases = [
         (json!({}), vec!["back", "bridge", "host", "ingress", "none", "used"]),
         // Traefik and Portainer look for these.
@@ -260,24 +260,24 @@ async fn list_filters_match_docker() {
         (json!({"dangling": ["false"]}), vec!["bridge", "host", "none", "used"]),
     ];
     for (filters, expected) in cases {
-        let mut found = names(&board, &filters).await;
+        let mut found = names(&node, &filters).await;
         found.sort();
         assert_eq!(found, expected, "{filters}");
     }
-    assert_eq!(board.get("/networks?filters=%7B%22type%22:%5B%22x%22%5D%7D").await.status, 400);
+    assert_eq!(node.get("/networks?filters=%7B%22type%22:%5B%22x%22%5D%7D").await.status, 400);
 }
 
 #[tokio::test]
 async fn builtin_networks_are_usable_but_not_removable() {
     let world = World::new(1);
-    let board = world.board(1);
+    let node = world.node(1);
     for name in ["bridge", "host", "none"] {
-        let found = board.get(&format!("/networks/{name}?scope=swarm")).await.json();
+        let found = node.get(&format!("/networks/{name}?scope=swarm")).await.json();
         assert_eq!((&found["Name"], &found["Scope"]), (&json!(name), &json!("swarm")));
         let id = found["Id"].as_str().expect("an id");
         let spec = with("/TaskTemplate/Networks", json!([{"Target": id}]));
         let service = create(
-            &board,
+            &node,
             &Value::Object({
                 let mut spec = spec.as_object().expect("a service").clone();
                 spec.insert("Name".to_owned(), json!(format!("on-{name}")));
@@ -288,7 +288,7 @@ async fn builtin_networks_are_usable_but_not_removable() {
         let state = world.state();
         let networks = &state.service(service).expect("it exists").spec.task.networks;
         assert_eq!(networks[0].target, name);
-        let refused = board.delete(&format!("/networks/{id}")).await;
+        let refused = node.delete(&format!("/networks/{id}")).await;
         assert_eq!(refused.status, 403);
         assert_eq!(
             refused.message(),
@@ -296,7 +296,7 @@ async fn builtin_networks_are_usable_but_not_removable() {
         );
     }
     let ingress = json!([{"Target": "ingress"}]);
-    let refused = board.post("/services/create", &with("/TaskTemplate/Networks", ingress)).await;
+    let refused = node.post("/services/create", &with("/TaskTemplate/Networks", ingress)).await;
     assert_eq!(refused.status, 400);
     assert!(refused.message().contains("ingress network"), "{}", refused.message());
 }
@@ -305,19 +305,19 @@ async fn builtin_networks_are_usable_but_not_removable() {
 #[tokio::test]
 async fn network_removal_waits_for_stopping_tasks() {
     let world = World::new(1);
-    let board = world.board(1);
-    create_network(&board, &overlay("back", "Labels", json!({}))).await;
+    let node = world.node(1);
+    create_network(&node, &overlay("back", "Labels", json!({}))).await;
     let spec = with("/TaskTemplate/Networks", json!([{"Target": "back"}]));
-    let service = create(&board, &spec).await;
+    let service = create(&node, &spec).await;
     let task = world.run_task(service, 1, 1);
-    let refused = board.delete("/networks/back").await;
+    let refused = node.delete("/networks/back").await;
     assert_eq!(refused.status, 409);
     assert_eq!(refused.message(), "network back is in use by service web");
-    let connected = board.post("/networks/back/connect", &json!({"Container": "c"})).await;
+    let connected = node.post("/networks/back/connect", &json!({"Container": "c"})).await;
     assert_eq!(connected.status, 501);
     assert!(connected.message().contains("--network-add back"), "{}", connected.message());
-    assert_eq!(board.delete("/services/web").await.status, 200);
-    let mut removal = std::pin::pin!(board.delete("/networks/back"));
+    assert_eq!(node.delete("/services/web").await.status, 200);
+    let mut removal = std::pin::pin!(node.delete("/networks/back"));
     for _ in 0..50 {
         assert!(removal.as_mut().now_or_never().is_none(), "it waits for the task");
         tokio::task::yield_now().await;
@@ -325,46 +325,46 @@ async fn network_removal_waits_for_stopping_tasks() {
     world.report(task, 1, TaskState::Shutdown);
     let removed = removal.await;
     assert_eq!(removed.status, 204, "{}", String::from_utf8_lossy(&removed.body));
-    assert_eq!(board.delete("/networks/back").await.message(), "network back not found");
+    assert_eq!(node.delete("/networks/back").await.message(), "network back not found");
 }
 
 #[tokio::test]
 async fn prune_removes_unused_networks() {
     let world = World::new(1);
-    let board = world.board(1);
+    let node = world.node(1);
     for (name, labels) in [("old", json!({})), ("kept", json!({"keep": "1"})), ("used", json!({}))]
     {
-        create_network(&board, &overlay(name, "Labels", labels)).await;
+        create_network(&node, &overlay(name, "Labels", labels)).await;
     }
-    create(&board, &with("/TaskTemplate/Networks", json!([{"Target": "used"}]))).await;
+    create(&node, &with("/TaskTemplate/Networks", json!([{"Target": "used"}]))).await;
     // docker network prune --force --filter until=24h, and --filter label!=keep
     let day = "/networks/prune?filters=%7B%22until%22%3A%7B%2224h%22%3Atrue%7D%7D";
-    assert_eq!(board.post(day, &Value::Null).await.json(), json!({"NetworksDeleted": null}));
+    assert_eq!(node.post(day, &Value::Null).await.json(), json!({"NetworksDeleted": null}));
     let unlabelled = "/networks/prune?filters=%7B%22label%21%22%3A%7B%22keep%22%3Atrue%7D%7D";
-    let pruned = board.post(unlabelled, &Value::Null).await.json();
+    let pruned = node.post(unlabelled, &Value::Null).await.json();
     assert_eq!(pruned, json!({"NetworksDeleted": ["old"]}));
-    let pruned = board.post("/networks/prune", &Value::Null).await.json();
+    let pruned = node.post("/networks/prune", &Value::Null).await.json();
     assert_eq!(pruned, json!({"NetworksDeleted": ["kept"]}));
-    assert_eq!(names(&board, &json!({"type": ["custom"]})).await.len(), 2);
+    assert_eq!(names(&node, &json!({"type": ["custom"]})).await.len(), 2);
 }
 
 /// Docker's Go clients reject a whole list if one address in it has the wrong format.
 #[tokio::test]
 async fn service_and_task_addresses_use_the_format_of_go_clients() {
     let world = World::new(1);
-    let board = world.board(1);
-    let id = create_network(&board, &overlay("back", "Labels", json!({}))).await;
+    let node = world.node(1);
+    let id = create_network(&node, &overlay("back", "Labels", json!({}))).await;
     let mut spec = web();
     spec["TaskTemplate"]["Networks"] = json!([{"Target": "back", "Aliases": ["www"]}]);
     spec["EndpointSpec"] = json!({"Mode": "vip", "Ports": [
         {"Protocol": "tcp", "TargetPort": 80, "PublishMode": "ingress"},
         {"Protocol": "tcp", "TargetPort": 91, "PublishedPort": 90, "PublishMode": "host"},
     ]});
-    let answer = board.post("/services/create", &spec).await.json();
+    let answer = node.post("/services/create", &spec).await.json();
     assert!(answer.get("Warnings").is_none(), "{answer}");
     let service = answer["ID"].as_str().expect("an id").parse().expect("an id");
     let task = world.run_task(service, 1, 1);
-    let shown = board.get("/services/web").await.json();
+    let shown = node.get("/services/web").await.json();
     let attached = json!([{"Target": id, "Aliases": ["www"]}]);
     assert_eq!(shown["Spec"]["TaskTemplate"]["Networks"], attached);
     assert!(shown["Spec"]["EndpointSpec"]["Ports"][0].get("PublishedPort").is_none());
@@ -377,10 +377,10 @@ async fn service_and_task_addresses_use_the_format_of_go_clients() {
         let address: IpAddr = address.parse().expect("an address");
         Subnet::new(address, prefix.parse().expect("a number")).to_string()
     };
-    let network = board.get("/networks/back?verbose=true").await.json();
+    let network = node.get("/networks/back?verbose=true").await.json();
     let subnet = network["IPAM"]["Config"][0]["Subnet"].as_str().expect("a subnet").to_owned();
     assert_eq!(in_network(&virtual_address["Addr"]), subnet);
-    let tasks = board.get("/tasks").await.json();
+    let tasks = node.get("/tasks").await.json();
     let attachments = tasks[0]["NetworksAttachments"].as_array().expect("a list");
     let names = attachments.iter().map(|place| place["Network"]["Spec"]["Name"].clone());
     assert_eq!(names.collect::<Vec<_>>(), ["back", "ingress"]);
@@ -402,12 +402,12 @@ async fn service_and_task_addresses_use_the_format_of_go_clients() {
 #[tokio::test]
 async fn without_published_ports_a_task_is_on_the_networks_that_it_names() {
     let world = World::new(1);
-    let board = world.board(1);
-    create_network(&board, &overlay("back", "Labels", json!({}))).await;
+    let node = world.node(1);
+    create_network(&node, &overlay("back", "Labels", json!({}))).await;
     let service = with("/TaskTemplate/Networks", json!([{"Target": "back"}]));
-    let service = create(&board, &service).await;
+    let service = create(&node, &service).await;
     world.run_task(service, 1, 1);
-    let tasks = board.get("/tasks").await.json();
+    let tasks = node.get("/tasks").await.json();
     assert_eq!(tasks[0]["NetworksAttachments"].as_array().map(Vec::len), Some(1));
     assert_eq!(tasks[0]["Status"]["PortStatus"], json!({}));
 }

@@ -14,26 +14,26 @@ use crate::fixture::{World, node, node_id};
 #[tokio::test]
 async fn nodes_are_listed_filtered_and_named() {
     let world = World::new(3);
-    let board = world.board(1);
-    let nodes = board.get("/nodes").await.json();
+    let node = world.node(1);
+    let nodes = node.get("/nodes").await.json();
     assert_eq!(nodes.as_array().map(Vec::len), Some(3));
     assert_eq!(nodes[0]["ManagerStatus"]["Leader"], true);
     assert_eq!(nodes[1]["ManagerStatus"]["Reachability"], "reachable");
     let count = async |filters: Value| {
         let filters =
             filters.to_string().replace('"', "%22").replace('{', "%7B").replace('}', "%7D");
-        let nodes = board.get(&format!("/nodes?filters={filters}")).await;
+        let nodes = node.get(&format!("/nodes?filters={filters}")).await;
         assert_eq!(nodes.status, 200, "{}", String::from_utf8_lossy(&nodes.body));
         nodes.json().as_array().map_or(0, Vec::len)
     };
     assert_eq!(count(json!({"name": {"board2": true}})).await, 1);
     assert_eq!(count(json!({"role": ["manager"]})).await, 3);
     assert_eq!(count(json!({"node.label": {"room": true}})).await, 0);
-    assert_eq!(board.get("/nodes/board3").await.json()["ID"], node_id(3).to_string());
-    assert_eq!(board.get(&format!("/nodes/{}", node_id(3))).await.status, 200);
-    let missing = board.get("/nodes/nobody").await;
+    assert_eq!(node.get("/nodes/board3").await.json()["ID"], node_id(3).to_string());
+    assert_eq!(node.get(&format!("/nodes/{}", node_id(3))).await.status, 200);
+    let missing = node.get("/nodes/nobody").await;
     assert_eq!((missing.status, &*missing.message()), (404, "node nobody not found"));
-    let vague = board.get("/nodes/00000").await;
+    let vague = node.get("/nodes/00000").await;
     assert_eq!(vague.status, 400);
     assert!(vague.message().contains("ambiguous: 3 match"), "{}", vague.message());
 }
@@ -41,26 +41,26 @@ async fn nodes_are_listed_filtered_and_named() {
 #[tokio::test]
 async fn a_node_is_changed_pinned_and_removed() {
     let world = World::new(3);
-    let board = world.board(1);
-    let shown = board.get("/nodes/board3").await.json();
+    let client = world.node(1);
+    let shown = client.get("/nodes/board3").await.json();
     let mut spec = shown["Spec"].clone();
     spec["Labels"]["room"] = json!("attic");
     let path = format!("/nodes/board3/update?version={}", shown["Version"]["Index"]);
-    assert_eq!(board.post(&path, &spec).await.status, 200);
+    assert_eq!(client.post(&path, &spec).await.status, 200);
     assert_eq!(node(&world.state(), 3).spec.labels["room"], "attic");
     assert_eq!(node(&world.state(), 3).spec.role, None, "the role that was shown pins nothing");
-    let stale = board.post(&path, &json!({"Availability": "drain"})).await;
+    let stale = client.post(&path, &json!({"Availability": "drain"})).await;
     assert_eq!(stale.status, 409);
     assert!(stale.message().starts_with("update out of sequence: node"), "{}", stale.message());
-    let shown = board.get("/nodes/board3").await.json();
+    let shown = client.get("/nodes/board3").await.json();
     spec["Role"] = json!("worker");
     let path = format!("/nodes/board3/update?version={}", shown["Version"]["Index"]);
-    assert_eq!(board.post(&path, &spec).await.status, 200);
+    assert_eq!(client.post(&path, &spec).await.status, 200);
     assert_eq!(node(&world.state(), 3).spec.role, Some(Role::Worker));
-    assert_eq!(board.post("/nodes/board3/update", &spec).await.status, 400, "no version");
-    let bad = board.post(&path, &json!({"Availability": "away"})).await;
+    assert_eq!(client.post("/nodes/board3/update", &spec).await.status, 400, "no version");
+    let bad = client.post(&path, &json!({"Availability": "away"})).await;
     assert!(bad.message().contains("not one of active, pause, drain"), "{}", bad.message());
-    let refused = board.delete("/nodes/board3").await;
+    let refused = client.delete("/nodes/board3").await;
     assert_eq!(refused.status, 400);
     assert!(refused.message().contains("board3"), "{}", refused.message());
     world.apply(vec![
@@ -72,18 +72,18 @@ async fn a_node_is_changed_pinned_and_removed() {
             message: "cable".to_owned(),
         },
     ]);
-    assert_eq!(board.delete("/nodes/board3").await.status, 200);
+    assert_eq!(client.delete("/nodes/board3").await.status, 200);
     assert_eq!(world.state().nodes().len(), 2);
 }
 
 #[tokio::test]
 async fn the_last_manager_cannot_be_demoted() {
     let world = World::new(1);
-    let shown = world.board(1).get("/nodes/board1").await.json();
+    let shown = world.node(1).get("/nodes/board1").await.json();
     let mut spec = shown["Spec"].clone();
     spec["Role"] = json!("worker");
     let path = format!("/nodes/board1/update?version={}", shown["Version"]["Index"]);
-    let refused = world.board(1).post(&path, &spec).await;
+    let refused = world.node(1).post(&path, &spec).await;
     assert_eq!(
         (refused.status, &*refused.message()),
         (400, "attempting to demote the last manager of the swarm")
@@ -176,13 +176,13 @@ async fn a_drain_plan_keeps_the_quorum_and_changes_nothing() {
 
     for (nodes, outcome, other) in [(2, "moves", "waits"), (1, "waits", "moves")] {
         let world = World::new(nodes);
-        let service = create(&world.board(1), &with("/Mode/Replicated/Replicas", json!(1))).await;
+        let service = create(&world.node(1), &with("/Mode/Replicated/Replicas", json!(1))).await;
         world.run_task(service, 1, 1);
         let before = world.state();
-        let plan = world.board(nodes).get("/bramble/nodes/board1/drain-plan").await.json();
+        let plan = world.node(nodes).get("/bramble/nodes/board1/drain-plan").await.json();
         assert_eq!(plan[outcome][0]["task"], "web.1", "{plan}");
         assert_eq!(plan[other], json!([]), "{plan}");
-        assert_eq!(world.board(1).get("/bramble/nodes/board9/drain-plan").await.status, 404);
+        assert_eq!(world.node(1).get("/bramble/nodes/board9/drain-plan").await.status, 404);
         assert_eq!(*world.state(), *before);
     }
 }

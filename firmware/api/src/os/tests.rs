@@ -2,7 +2,7 @@ use bramble_api_types::os::{OsProgress, OsStatus};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::fixture::{FakeBoard, World, node_id};
+use crate::fixture::{FakeNode, World, node_id};
 
 fn lines(body: &[u8]) -> Vec<OsProgress> {
     let text = String::from_utf8_lossy(body);
@@ -14,30 +14,30 @@ fn lines(body: &[u8]) -> Vec<OsProgress> {
 async fn os_status_is_available_through_any_node() {
     let world = World::new(3);
     let own: OsStatus =
-        serde_json::from_value(world.board(1).get("/bramble/os").await.json()).expect("a status");
+        serde_json::from_value(world.node(1).get("/bramble/os").await.json()).expect("a status");
     assert_eq!(own.version, "0.1.0");
     let path = format!("/bramble/os?node={}", node_id(2));
-    assert_eq!(world.board(1).get(&path).await.json()["version"], "0.2.0");
-    assert_eq!(world.board(2).get(&path).await.json()["version"], "0.2.0", "its own name");
+    assert_eq!(world.node(1).get(&path).await.json()["version"], "0.2.0");
+    assert_eq!(world.node(2).get(&path).await.json()["version"], "0.2.0", "its own name");
     world.cut(2);
-    let answer = world.board(1).get(&path).await;
+    let answer = world.node(1).get(&path).await;
     assert_eq!((answer.status, answer.message()), (503, "node board2 is not available".to_owned()));
-    assert_eq!(world.board(1).get("/bramble/os?node=none").await.status, 404);
+    assert_eq!(world.node(1).get("/bramble/os?node=none").await.status, 404);
 }
 
 #[tokio::test]
 async fn an_update_is_streamed_to_its_node_with_progress() {
     let world = World::new(2);
-    for (board, path, version) in [
+    for (node, path, version) in [
         (1, "/bramble/os".to_owned(), "9.1.0"),
         (1, format!("/bramble/os?node={}", node_id(2)), "9.2.0"),
     ] {
-        let answer = world.board(board).send("POST", &path, b"an update".to_vec()).await;
+        let answer = world.node(node).send("POST", &path, b"an update".to_vec()).await;
         assert_eq!(answer.status, 200);
         let staged = OsProgress::Staged { version: version.to_owned() };
         assert_eq!(lines(&answer.body), [OsProgress::Written { bytes: 9, total: 9 }, staged]);
     }
-    let answer = world.board(1).send("POST", "/bramble/os", b"a poem".to_vec()).await;
+    let answer = world.node(1).send("POST", "/bramble/os", b"a poem".to_vec()).await;
     let failed = OsProgress::Failed("this is not an update".to_owned());
     assert_eq!(lines(&answer.body).last(), Some(&failed));
 }
@@ -45,16 +45,16 @@ async fn an_update_is_streamed_to_its_node_with_progress() {
 #[tokio::test]
 async fn a_refused_trial_returns_the_nodes_error() {
     let world = World::new(2);
-    let answer = world.board(1).send("POST", "/bramble/os/try", Vec::new()).await;
+    let answer = world.node(1).send("POST", "/bramble/os/try", Vec::new()).await;
     assert_eq!((answer.status, answer.message()), (409, "there is nothing to try".to_owned()));
     let path = format!("/bramble/os/commit?node={}", node_id(2));
-    assert_eq!(world.board(1).send("POST", &path, Vec::new()).await.status, 200);
+    assert_eq!(world.node(1).send("POST", &path, Vec::new()).await.status, 200);
 }
 
 #[tokio::test]
 async fn a_linux_host_reports_that_it_is_not_an_appliance() {
     let world = World::new(3);
-    let answer = world.board(3).send("POST", "/bramble/os", b"an update".to_vec()).await;
+    let answer = world.node(3).send("POST", "/bramble/os", b"an update".to_vec()).await;
     assert_eq!(
         (answer.status, answer.message()),
         (501, "this board is not an appliance".to_owned())
@@ -109,7 +109,7 @@ async fn serve(files: Vec<(&'static str, String)>) -> String {
 async fn only_a_signed_newer_and_intact_update_is_staged() {
     let [own, other] = [(); 2].map(|()| minisign::KeyPair::generate_unencrypted_keypair().unwrap());
     let (world, trusted_keys) = (World::new(3), vec![own.pk.to_box().unwrap().into_string()]);
-    world.add_board(2, FakeBoard { trusted_keys, ..FakeBoard::new(2) });
+    world.add_node(2, FakeNode { trusted_keys, ..FakeNode::new(2) });
     world.lead(Some(1));
     let url = serve(vec![
         ("index", index("9.2.0", &other.sk)),
@@ -121,7 +121,7 @@ async fn only_a_signed_newer_and_intact_update_is_staged() {
     ])
     .await;
     world.control(1).os_offer.send_modify(|offer| offer.configured_url = Some(url));
-    let (client, [first, second]) = (world.board(2), [1, 2].map(|it| node_id(it).to_string()));
+    let (client, [first, second]) = (world.node(2), [1, 2].map(|it| node_id(it).to_string()));
     let check = async || client.send("POST", "/bramble/os/updates/check", Vec::new()).await.json();
     let stage = async || client.send("POST", "/bramble/os/offers/board2/stage", Vec::new()).await;
 

@@ -5,13 +5,13 @@ use crate::fixture::{World, create, with};
 #[tokio::test]
 async fn a_loss_is_rehearsed_and_changes_nothing() {
     let world = World::new(3);
-    let service = create(&world.board(1), &with("/Name", json!("web"))).await;
+    let service = create(&world.node(1), &with("/Name", json!("web"))).await;
     world.run_task(service, 1, 1);
     world.run_task(service, 2, 2);
     let before = world.state();
     let ask = |query: &'static str| {
-        let board = world.board(2);
-        async move { board.get(&format!("/bramble/rehearsal{query}")).await }
+        let node = world.node(2);
+        async move { node.get(&format!("/bramble/rehearsal{query}")).await }
     };
     let answer = ask("?lose=board2").await;
     assert_eq!(answer.status, 200, "{}", String::from_utf8_lossy(&answer.body));
@@ -32,11 +32,11 @@ async fn a_loss_is_rehearsed_and_changes_nothing() {
 #[tokio::test]
 async fn no_service_survives_the_loss_of_the_only_node() {
     let world = World::new(1);
-    let service = create(&world.board(1), &with("/Name", json!("web"))).await;
+    let service = create(&world.node(1), &with("/Name", json!("web"))).await;
     world.run_task(service, 1, 1);
     let reason = "Without board1, no node is left to run it.";
     assert_eq!(
-        world.board(1).get("/bramble/survival").await.json(),
+        world.node(1).get("/bramble/survival").await.json(),
         json!([{"service": service.to_string(), "verdict": "stops", "reason": reason}])
     );
 }

@@ -8,62 +8,62 @@ use crate::fixture::{World, create, web};
 #[tokio::test]
 async fn any_node_forwards_to_the_leader() {
     let world = World::new(3);
-    create(&world.board(3), &web()).await;
+    create(&world.node(3), &web()).await;
     world.lead(Some(2));
-    let shown = world.board(3).get("/services/web").await;
+    let shown = world.node(3).get("/services/web").await;
     assert_eq!(shown.status, 200);
     assert!(!shown.headers.contains_key("Bramble-State-Age"));
     let request = axum::http::Request::get("/services")
         .header("Bramble-Forwarded-By", "x")
         .body(axum::body::Body::empty())
         .expect("a request");
-    assert_eq!(world.board(3).request(request).await.status, 421, "no request is forwarded twice");
+    assert_eq!(world.node(3).request(request).await.status, 421, "no request is forwarded twice");
     let request = axum::http::Request::post("/services/create")
         .header("Bramble-Forwarded-By", "x")
         .body(axum::body::Body::from(vec![b' '; JSON_BYTES + 1]))
         .expect("a request");
-    assert_eq!(world.board(3).request(request).await.status, 421, "the body is not read");
+    assert_eq!(world.node(3).request(request).await.status, 421, "the body is not read");
 }
 
 #[tokio::test]
 async fn web_sites_cannot_use_the_api() {
     let world = World::new(1);
-    create(&world.board(1), &web()).await;
+    create(&world.node(1), &web()).await;
     for (method, path) in [("POST", "/bramble/power/off"), ("DELETE", "/services/web")] {
         let request = axum::http::Request::builder().method(method).uri(path);
         let request = request.header("Origin", "https://example.org");
         let request = request.body(axum::body::Body::empty()).expect("a request");
-        assert_eq!(world.board(1).request(request).await.status, 403, "{method} {path}");
+        assert_eq!(world.node(1).request(request).await.status, 403, "{method} {path}");
     }
-    assert_eq!(world.board(1).get("/services/web").await.status, 200);
+    assert_eq!(world.node(1).get("/services/web").await.status, 200);
     // Non-browser WebSocket clients also send an origin.
     for (origin, status) in [("http://localhost", 404), ("http://localhost:8000", 403)] {
         let request = axum::http::Request::get("/containers/none/attach/ws");
         let request = request.header("Origin", origin).header("Upgrade", "websocket");
         let request = request.body(axum::body::Body::empty()).expect("a request");
-        assert_eq!(world.board(1).request(request).await.status, status, "{origin}");
+        assert_eq!(world.node(1).request(request).await.status, status, "{origin}");
     }
 }
 
 #[tokio::test]
 async fn without_a_quorum_reads_report_their_age_and_writes_fail_immediately() {
     let world = World::new(3);
-    create(&world.board(1), &web()).await;
+    create(&world.node(1), &web()).await;
     world.lead(None);
     let looks = world.looks();
-    let listed = world.board(2).get("/services").await;
+    let listed = world.node(2).get("/services").await;
     assert_eq!(listed.status, 503, "task placement is unknown");
-    let read = world.board(2).get("/services/web").await;
+    let read = world.node(2).get("/services/web").await;
     assert_eq!((read.status, &read.json()["Spec"]["Name"]), (200, &json!("web")));
     let age = read.headers["Bramble-State-Age"].to_str().expect("text");
     assert!(age.parse::<u64>().is_ok_and(|age| age < 60), "{age}");
-    let refused = world.board(2).delete("/services/web").await;
+    let refused = world.node(2).delete("/services/web").await;
     assert_eq!(refused.status, 503);
     let message = refused.message();
     assert!(message.starts_with("The swarm does not have a leader."), "{message}");
     assert!(message.contains("no quorum: 1 of 3 managers reachable"), "{message}");
     assert_eq!(world.looks(), looks + 3, "no request waited for a leader");
-    let own = world.board(2).get("/bramble/board").await.json();
+    let own = world.node(2).get("/bramble/board").await.json();
     assert_eq!((&own["leader"], &own["consensus"]["has_quorum"]), (&Value::Null, &json!(false)));
     assert_eq!(own["problems"], json!(["there is no network cable"]));
     assert_eq!((&own["profile"], &own["boot"]["kernel_ms"]), (&json!("rpi4"), &json!(900)));
@@ -73,7 +73,7 @@ async fn without_a_quorum_reads_report_their_age_and_writes_fail_immediately() {
 async fn a_change_waits_for_the_next_leader_when_the_old_one_is_lost() {
     let world = World::new(3);
     world.cut(1);
-    let client = world.board(2);
+    let client = world.node(2);
     let election = async {
         world.dialled_in_vain().await;
         world.lead(Some(3));
@@ -86,11 +86,11 @@ async fn a_change_waits_for_the_next_leader_when_the_old_one_is_lost() {
 #[tokio::test]
 async fn oversized_and_invalid_json_bodies_are_rejected() {
     let world = World::new(1);
-    let board = world.board(1);
-    let large = board.send("POST", "/services/create", vec![b' '; JSON_BYTES + 1]).await;
+    let node = world.node(1);
+    let large = node.send("POST", "/services/create", vec![b' '; JSON_BYTES + 1]).await;
     assert_eq!(large.status, 400);
     assert!(large.message().contains("longer than"), "{}", large.message());
-    let broken = board.send("POST", "/services/create", b"{\"Name\":".to_vec()).await;
+    let broken = node.send("POST", "/services/create", b"{\"Name\":".to_vec()).await;
     assert!(
         broken.message().starts_with("invalid JSON in the request body"),
         "{}",
@@ -100,16 +100,16 @@ async fn oversized_and_invalid_json_bodies_are_rejected() {
         .header("Content-Type", "text/plain")
         .body(axum::body::Body::from("{}"))
         .expect("a request");
-    assert_eq!(board.request(request).await.status, 400);
+    assert_eq!(node.request(request).await.status, 400);
 }
 
 #[tokio::test]
 async fn unsupported_docker_endpoints_return_501() {
     let world = World::new(1);
-    let answer = world.board(1).post("/plugins/pull", &json!({})).await;
+    let answer = world.node(1).post("/plugins/pull", &json!({})).await;
     assert_eq!(answer.status, 501);
     assert!(answer.message().contains("does not support"), "{}", answer.message());
-    let answer = world.board(1).get("/bogus").await;
+    let answer = world.node(1).get("/bogus").await;
     assert_eq!((answer.status, &*answer.message()), (404, "page not found: GET /bogus"));
-    assert_eq!(world.board(1).get("/volumes").await.json()["Volumes"], json!([]));
+    assert_eq!(world.node(1).get("/volumes").await.json()["Volumes"], json!([]));
 }

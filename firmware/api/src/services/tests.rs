@@ -12,21 +12,21 @@ use crate::fixture::{World, create, web, whoami, with};
 #[tokio::test]
 async fn a_service_is_created_with_its_image_pinned() {
     let world = World::new(3);
-    let id = create(&world.board(2), &web()).await;
+    let id = create(&world.node(2), &web()).await;
     let state = world.state();
     let spec = &state.service(id).expect("it exists").spec;
     assert_eq!(spec.task.container.image.name, "whoami:latest");
     assert_eq!(spec.task.container.image.digest, Some(whoami()));
     assert_eq!(spec.task.networks[0].target, "host");
-    let shown = world.board(3).get("/v1.47/services/web?insertDefaults=true").await.json();
+    let shown = world.node(3).get("/v1.47/services/web?insertDefaults=true").await.json();
     assert_eq!(shown["ID"], id.to_string());
     assert_eq!(
         shown["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"],
         format!("whoami:latest@{}", whoami())
     );
-    let distribution = world.board(3).get("/distribution/whoami:latest/json").await.json();
+    let distribution = world.node(3).get("/distribution/whoami:latest/json").await.json();
     assert_eq!(distribution["Descriptor"]["digest"], whoami().to_string());
-    let unnamed = create(&world.board(1), &with("/Name", json!(""))).await;
+    let unnamed = create(&world.node(1), &with("/Name", json!(""))).await;
     let name = &world.state().service(unnamed).expect("it exists").spec.name.clone();
     assert!(!name.is_empty(), "Docker also generates a name");
 }
@@ -34,8 +34,8 @@ async fn a_service_is_created_with_its_image_pinned() {
 #[tokio::test]
 async fn invalid_services_are_rejected_without_changes() {
     let world = World::new(1);
-    let board = world.board(1);
-    create(&board, &web()).await;
+    let node = world.node(1);
+    create(&node, &web()).await;
     let version = world.state().version();
     let container = "/TaskTemplate/ContainerSpec";
     let cases: Vec<(Value, u16, &str)> = vec![
@@ -74,7 +74,7 @@ async fn invalid_services_are_rejected_without_changes() {
         if status != 409 && spec["Name"] == "web" {
             spec["Name"] = json!("other");
         }
-        let answer = board.post("/services/create", &spec).await;
+        let answer = node.post("/services/create", &spec).await;
         let message = answer.message();
         assert_eq!(answer.status, status, "{message}");
         assert!(message.contains(words), "`{message}` should contain `{words}`");
@@ -87,11 +87,11 @@ async fn invalid_services_are_rejected_without_changes() {
 async fn a_service_waits_for_an_image_whose_registry_is_unreachable() {
     let world = World::new(1);
     let asked = with("/TaskTemplate/ContainerSpec/Image", json!("localhost:1/nginx"));
-    let answer = world.board(1).post("/services/create", &asked).await;
+    let answer = world.node(1).post("/services/create", &asked).await;
     assert_eq!(answer.status, 201, "{}", String::from_utf8_lossy(&answer.body));
     let warnings = answer.json()["Warnings"].to_string();
     assert!(warnings.contains("registry localhost:1 cannot be reached"), "{warnings}");
-    let shown = world.board(1).get("/services/web").await.json();
+    let shown = world.node(1).get("/services/web").await.json();
     assert_eq!(shown["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"], "localhost:1/nginx:latest");
 }
 
@@ -101,13 +101,13 @@ async fn ignored_options_cause_warnings() {
     let mut spec = web();
     spec["TaskTemplate"]["Resources"] = json!({"SwapBytes": 5});
     spec["EndpointSpec"] = json!({"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]});
-    let answer = world.board(1).post("/services/create", &spec).await.json();
+    let answer = world.node(1).post("/services/create", &spec).await.json();
     let warnings = answer["Warnings"].to_string();
     assert!(warnings.contains("TaskTemplate.Resources.SwapBytes: it is ignored"), "{warnings}");
     assert!(warnings.contains("port 8080 is not mapped to 80"), "{warnings}");
     assert!(
         world
-            .board(1)
+            .node(1)
             .post("/services/create", &with("/Name", json!("b")))
             .await
             .json()
@@ -119,34 +119,34 @@ async fn ignored_options_cause_warnings() {
 #[tokio::test]
 async fn a_service_is_updated_rolled_back_and_removed() {
     let world = World::new(1);
-    let board = world.board(1);
-    let id = create(&board, &web()).await;
-    let shown = board.get("/services/web").await.json();
+    let node = world.node(1);
+    let id = create(&node, &web()).await;
+    let shown = node.get("/services/web").await.json();
     let mut spec = shown["Spec"].clone();
     spec["Mode"]["Replicated"]["Replicas"] = json!(4);
     let path = format!("/services/{id}/update?version={}", shown["Version"]["Index"]);
-    assert_eq!(board.post(&path, &spec).await.status, 200);
-    let stale = board.post(&path, &spec).await;
+    assert_eq!(node.post(&path, &spec).await.status, 200);
+    let stale = node.post(&path, &spec).await;
     assert_eq!(stale.status, 409);
     assert!(stale.message().contains("update out of sequence"), "{}", stale.message());
-    let shown = board.get("/services/web").await.json();
+    let shown = node.get("/services/web").await.json();
     assert_eq!(shown["Spec"]["Mode"]["Replicated"]["Replicas"], 4);
     assert_eq!(shown["PreviousSpec"]["Mode"]["Replicated"]["Replicas"], 2);
     let path = format!("/services/{id}/update?version={}", shown["Version"]["Index"]);
-    let renamed = board.post(&path, &with("/Name", json!("other"))).await;
+    let renamed = node.post(&path, &with("/Name", json!("other"))).await;
     assert!(renamed.message().contains("cannot be renamed"), "{}", renamed.message());
-    assert_eq!(board.post(&(path + "&rollback=previous"), &spec).await.status, 200);
-    let shown = board.get("/services/web").await.json();
+    assert_eq!(node.post(&(path + "&rollback=previous"), &spec).await.status, 200);
+    let shown = node.get("/services/web").await.json();
     assert_eq!(shown["Spec"]["Mode"]["Replicated"]["Replicas"], 2);
-    assert_eq!(board.delete("/services/web").await.status, 200);
-    let gone = board.delete("/services/web").await;
+    assert_eq!(node.delete("/services/web").await.status, 200);
+    let gone = node.delete("/services/web").await;
     assert_eq!((gone.status, &*gone.message()), (404, "service web not found"));
 }
 
 #[tokio::test]
 async fn only_a_changed_specification_makes_a_version_stale() {
     let world = World::new(1);
-    let node = world.board(1);
+    let node = world.node(1);
     let id = create(&node, &web()).await;
     let current = || world.state().service(id).unwrap().clone();
     let complete = || {
@@ -186,41 +186,41 @@ async fn only_a_changed_specification_makes_a_version_stale() {
 #[tokio::test]
 async fn the_service_list_is_never_stale() {
     let world = World::new(1);
-    let board = world.board(1);
-    create(&board, &with("/Name", json!("other"))).await;
-    let id = create(&board, &web()).await;
+    let node = world.node(1);
+    create(&node, &with("/Name", json!("other"))).await;
+    let id = create(&node, &web()).await;
     for replicas in [3, 4, 5] {
-        let list = board.get("/services").await.json();
+        let list = node.get("/services").await.json();
         let list = list.as_array().expect("a list");
         assert_eq!(list.len(), 2);
         for service in list {
             let path = format!("/services/{}", service["ID"].as_str().expect("an id"));
-            assert_eq!(*service, board.get(&path).await.json());
+            assert_eq!(*service, node.get(&path).await.json());
         }
-        let counted = board.get("/services?status=true&filters={%22name%22:[%22web%22]}").await;
+        let counted = node.get("/services?status=true&filters={%22name%22:[%22web%22]}").await;
         let counted = counted.json();
         assert_eq!(counted[0]["ID"], id.to_string());
         let wanted = &counted[0]["Spec"]["Mode"]["Replicated"]["Replicas"];
         assert_eq!(counted[0]["ServiceStatus"]["DesiredTasks"], *wanted);
         let path = format!("/services/{id}/update?version={}", counted[0]["Version"]["Index"]);
         let spec = with("/Mode/Replicated/Replicas", json!(replicas));
-        assert_eq!(board.post(&path, &spec).await.status, 200);
+        assert_eq!(node.post(&path, &spec).await.status, 200);
     }
-    assert_eq!(board.delete("/services/other").await.status, 200);
-    assert_eq!(board.get("/services").await.json().as_array().map(Vec::len), Some(1));
+    assert_eq!(node.delete("/services/other").await.status, 200);
+    assert_eq!(node.get("/services").await.json().as_array().map(Vec::len), Some(1));
 }
 
 #[tokio::test]
 async fn rollback_none_is_an_ordinary_update() {
     let world = World::new(1);
-    let board = world.board(1);
-    let id = create(&board, &web()).await;
+    let node = world.node(1);
+    let id = create(&node, &web()).await;
     let version = world.state().service(id).expect("it exists").version;
     let spec = with("/Mode/Replicated/Replicas", json!(4));
     for (rollback, status, replicas) in [("next", 400, 2), ("none", 200, 4)] {
         let path = format!("/services/{id}/update?version={version}&rollback={rollback}");
-        assert_eq!(board.post(&path, &spec).await.status, status);
-        let shown = board.get("/services/web").await.json();
+        assert_eq!(node.post(&path, &spec).await.status, status);
+        let shown = node.get("/services/web").await.json();
         assert_eq!(shown["Spec"]["Mode"]["Replicated"]["Replicas"], replicas);
     }
 }
@@ -228,11 +228,11 @@ async fn rollback_none_is_an_ordinary_update() {
 #[tokio::test]
 async fn rollback_needs_a_previous_spec() {
     let world = World::new(1);
-    let board = world.board(1);
-    let id = create(&board, &web()).await;
+    let node = world.node(1);
+    let id = create(&node, &web()).await;
     let version = world.state().service(id).expect("it exists").version;
     let path = format!("/services/{id}/update?version={version}&rollback=previous");
-    let answer = board.post(&path, &web()).await;
+    let answer = node.post(&path, &web()).await;
     assert_eq!(answer.status, 400);
     assert!(answer.message().contains("no previous specification"), "{}", answer.message());
 }
@@ -241,22 +241,22 @@ async fn rollback_needs_a_previous_spec() {
 #[tokio::test]
 async fn a_legacy_network_reference_by_name_is_readable_and_preserved() {
     let world = World::new(1);
-    let board = world.board(1);
-    let id = create(&board, &web()).await;
+    let node = world.node(1);
+    let id = create(&node, &web()).await;
     let mut spec = world.state().service(id).expect("it exists").spec.clone();
     "old".clone_into(&mut spec.name);
     "ingress".clone_into(&mut Arc::make_mut(&mut spec.task).networks[0].target);
     let old = ServiceId::from_random(5);
     world.apply(vec![Command::CreateService { id: old, spec: Box::new(spec) }]);
     let before = Arc::clone(&world.state().services()[&old]);
-    let shown = board.get("/services/old").await.json();
+    let shown = node.get("/services/old").await.json();
     let target = shown["Spec"]["TaskTemplate"]["Networks"][0]["Target"].as_str().expect("a name");
-    let network = board.get(&format!("/networks/{target}?scope=swarm")).await.json();
+    let network = node.get(&format!("/networks/{target}?scope=swarm")).await.json();
     assert_eq!((&network["Name"], &network["Ingress"]), (&json!("ingress"), &json!(true)));
     let mut spec = shown["Spec"].clone();
     spec["Mode"]["Replicated"]["Replicas"] = json!(3);
     let path = format!("/services/old/update?version={}", shown["Version"]["Index"]);
-    let updated = board.post(&path, &spec).await;
+    let updated = node.post(&path, &spec).await;
     assert_eq!(updated.status, 200, "{}", String::from_utf8_lossy(&updated.body));
     let after = Arc::clone(&world.state().services()[&old]);
     assert_ne!(after.version, before.version);
@@ -274,8 +274,8 @@ async fn registry_credentials_are_stored_but_never_returned() {
         request.body(Body::from(spec.to_string())).expect("a request")
     };
     // A follower forwards the credentials.
-    let board = world.board(2);
-    let created = board.request(request("/services/create", login, &web())).await;
+    let node = world.node(2);
+    let created = node.request(request("/services/create", login, &web())).await;
     assert_eq!(created.status, 201, "{}", created.message());
     let kept = || {
         let state = world.state();
@@ -283,23 +283,23 @@ async fn registry_credentials_are_stored_but_never_returned() {
         Credentials::read(&service.spec.registry_login).map(|it| it.password)
     };
     assert_eq!(kept().as_deref(), Some("hunter2"));
-    let shown = board.get("/services/web").await;
+    let shown = node.get("/services/web").await;
     assert!(!String::from_utf8_lossy(&shown.body).contains("hunter2"));
     assert!(!format!("{:?}", world.state()).contains("hunter2"));
     let path = format!("/services/web/update?version={}", shown.json()["Version"]["Index"]);
-    assert_eq!(board.post(&path, &with("/Mode/Replicated/Replicas", json!(5))).await.status, 200);
+    assert_eq!(node.post(&path, &with("/Mode/Replicated/Replicas", json!(5))).await.status, 200);
     assert_eq!(kept().as_deref(), Some("hunter2"), "an update without one keeps it");
-    let shown = board.get("/services/web").await;
+    let shown = node.get("/services/web").await;
     let path = format!("/services/web/update?version={}", shown.json()["Version"]["Index"]);
     let moved = with("/TaskTemplate/ContainerSpec/Image", json!("127.0.0.1:1/web"));
-    assert_eq!(board.post(&path, &moved).await.status, 200);
+    assert_eq!(node.post(&path, &moved).await.status, 200);
     assert_eq!(kept(), None, "another registry does not get the password");
 }
 
 #[tokio::test]
 async fn defaults_are_inserted_on_request() {
     let world = World::new(1);
-    let node = world.board(1);
+    let node = world.node(1);
     create(&node, &web()).await;
     let period = "/Spec/TaskTemplate/ContainerSpec/StopGracePeriod";
     let plain = node.get("/services/web?insertDefaults=false").await.json();

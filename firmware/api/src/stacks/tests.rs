@@ -38,30 +38,30 @@ fn changes(answer: &Answer) -> Vec<String> {
     answer["Changes"].as_array().expect("a list").iter().map(line).collect()
 }
 
-async fn services(board: &Client) -> usize {
-    board.get("/services").await.json().as_array().map_or(0, Vec::len)
+async fn services(node: &Client) -> usize {
+    node.get("/services").await.json().as_array().map_or(0, Vec::len)
 }
 
 #[tokio::test]
 async fn a_stack_is_planned_deployed_changed_and_removed_on_any_node() {
     let world = World::new(2);
-    let board = world.board(2);
+    let node = world.node(2);
     let all = [
         unique("create network shop_default"),
         unique("create secret shop_key"),
         unique("create service shop_web"),
     ];
-    let planned = board.post(unique("/bramble/stacks/shop?dry-run=1"), &request(COMPOSE)).await;
+    let planned = node.post(unique("/bramble/stacks/shop?dry-run=1"), &request(COMPOSE)).await;
     assert_eq!(changes(&planned), all);
-    assert_eq!(services(&board).await, 0, "a plan changes nothing");
+    assert_eq!(services(&node).await, 0, "a plan changes nothing");
 
-    let deployed = board.post(unique("/v1.47/bramble/stacks/shop"), &request(COMPOSE)).await;
+    let deployed = node.post(unique("/v1.47/bramble/stacks/shop"), &request(COMPOSE)).await;
     assert_eq!(changes(&deployed), all);
-    let web = board.get(unique("/services/shop_web")).await.json();
+    let web = node.get(unique("/services/shop_web")).await.json();
     let container = &web["Spec"]["TaskTemplate"]["ContainerSpec"];
     assert_eq!(container["Env"], json!(["SIZE=small"]));
     assert_eq!(container["Mounts"][0]["Source"], unique("shop.data"));
-    let listed = board.get("/bramble/stacks").await.json();
+    let listed = node.get("/bramble/stacks").await.json();
     assert_eq!(
         listed,
         json!([{"Name": unique("shop"), "Services": 1, "Revision": 1, "Stopped": false, "Owner": "user"}])
@@ -69,7 +69,7 @@ async fn a_stack_is_planned_deployed_changed_and_removed_on_any_node() {
 
     let mut next = request(&COMPOSE.replace("replicas: 2", "replicas: 3"));
     next["Environment"] = json!({"SIZE": "large"});
-    let changed = board.post(unique("/bramble/stacks/shop"), &next).await;
+    let changed = node.post(unique("/bramble/stacks/shop"), &next).await;
     assert_eq!(changes(&changed), [unique("change service shop_web")]);
     let differences = json!([
         {"Field": "deploy.replicas", "Old": "2", "New": "3"},
@@ -77,30 +77,30 @@ async fn a_stack_is_planned_deployed_changed_and_removed_on_any_node() {
     ]);
     assert_eq!(changed.json()["Changes"][0]["Differences"], differences);
     let version =
-        || async { board.get(unique("/services/shop_web")).await.json()["Version"].clone() };
+        || async { node.get(unique("/services/shop_web")).await.json()["Version"].clone() };
     let before = version().await;
-    assert!(changes(&board.post(unique("/bramble/stacks/shop"), &next).await).is_empty());
+    assert!(changes(&node.post(unique("/bramble/stacks/shop"), &next).await).is_empty());
     assert_eq!(version().await, before, "unchanged objects are left alone");
 
     next["Profiles"] = json!(["more"]);
-    let more = board.post(unique("/bramble/stacks/shop"), &next).await;
+    let more = node.post(unique("/bramble/stacks/shop"), &next).await;
     assert_eq!(changes(&more), [unique("create service shop_extra")]);
     next["Profiles"] = json!([]);
-    let fewer = board.post(unique("/bramble/stacks/shop?prune=1"), &next).await;
+    let fewer = node.post(unique("/bramble/stacks/shop?prune=1"), &next).await;
     assert_eq!(changes(&fewer), [unique("remove service shop_extra")]);
 
-    let gone = board.delete(unique("/bramble/stacks/shop")).await;
+    let gone = node.delete(unique("/bramble/stacks/shop")).await;
     let parts =
         [unique("service shop_web"), unique("secret shop_key"), unique("network shop_default")];
     assert_eq!(changes(&gone), parts.map(|part| format!("remove {part}")));
-    assert_eq!(services(&board).await, 0);
-    assert_eq!(board.delete(unique("/bramble/stacks/shop")).await.status, 404);
+    assert_eq!(services(&node).await, 0);
+    assert_eq!(node.delete(unique("/bramble/stacks/shop")).await.status, 404);
 }
 
 #[tokio::test]
 async fn an_invalid_stack_is_rejected_without_changes() {
     let world = World::new(1);
-    let board = world.board(1);
+    let node = world.node(1);
     let no_number = COMPOSE.replace("replicas: 2", "replicas: two");
     let too_small = COMPOSE.replace("replicas: 2", "resources: {limits: {memory: 1k}}");
     let mut alone = request(COMPOSE);
@@ -115,19 +115,19 @@ async fn an_invalid_stack_is_rejected_without_changes() {
         (json!({}), "missing field `Compose`"),
     ];
     for (request, words) in cases {
-        let answer = board.post(unique("/bramble/stacks/shop"), &request).await;
+        let answer = node.post(unique("/bramble/stacks/shop"), &request).await;
         let message = answer.message();
         assert_eq!(answer.status, 400, "{message}");
         assert!(message.contains(words), "`{message}` should contain `{words}`");
     }
-    let answer = board.post("/bramble/stacks/My%20Shop", &request(COMPOSE)).await;
+    let answer = node.post("/bramble/stacks/My%20Shop", &request(COMPOSE)).await;
     assert!(answer.message().contains("such as `myshop`"), "{}", answer.message());
     let large =
-        board.send("POST", unique("/bramble/stacks/shop"), vec![b' '; super::BYTES + 1]).await;
+        node.send("POST", unique("/bramble/stacks/shop"), vec![b' '; super::BYTES + 1]).await;
     assert!(large.message().contains("longer than"), "{}", large.message());
-    assert_eq!(services(&board).await, 0);
+    assert_eq!(services(&node).await, 0);
     let nothing = json!([]);
-    assert_eq!(board.get("/secrets").await.json(), nothing);
+    assert_eq!(node.get("/secrets").await.json(), nothing);
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn newest_cpu(report: &UsageReport) -> Vec<Option<f64>> {
 }
 
 async fn fetch(world: &World, path: &str) -> UsageReport {
-    let response = world.board(1).get(path).await;
+    let response = world.node(1).get(path).await;
     assert_eq!(response.status, 200);
     serde_json::from_value(response.json()).expect("a report")
 }
@@ -24,7 +24,7 @@ async fn fetch(world: &World, path: &str) -> UsageReport {
 #[tokio::test]
 async fn service_usage_is_summed_over_nodes_under_any_leader() {
     let (world, path) = (World::new(3), "/bramble/services/web/usage");
-    let service = create(&world.board(1), &web()).await;
+    let service = create(&world.node(1), &web()).await;
     world.run_task(service, 1, 3);
     // The nodes started at different times, and the first one no longer has a task.
     record(&world.control(1).usage, 7, service, 100);
@@ -48,8 +48,8 @@ async fn service_usage_is_summed_over_nodes_under_any_leader() {
 #[tokio::test]
 async fn node_usage_comes_from_the_named_node_without_a_leader() {
     let world = World::new(2);
-    assert_eq!(world.board(1).get("/bramble/services/none/usage").await.status, 404);
-    assert_eq!(world.board(1).get("/bramble/node/usage?service=web").await.status, 400);
+    assert_eq!(world.node(1).get("/bramble/services/none/usage").await.status, 404);
+    assert_eq!(world.node(1).get("/bramble/node/usage?service=web").await.status, 400);
     record(&world.control(2).usage, 1, ServiceId::from_random(1), 255);
     world.lead(None);
     let report = fetch(&world, "/bramble/node/usage?node=board2").await;

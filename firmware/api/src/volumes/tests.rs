@@ -10,17 +10,17 @@ fn names(answer: &Value) -> Vec<&str> {
 #[tokio::test]
 async fn volumes_are_created_listed_inspected_and_removed() {
     let world = World::new(1);
-    let board = world.board(1);
+    let node = world.node(1);
     let asked = json!({"Name": "films", "Labels": {"room": "kitchen"}, "DriverOpts": null});
-    let created = board.post("/volumes/create", &asked).await;
+    let created = node.post("/volumes/create", &asked).await;
     assert_eq!(created.status, 201, "{}", created.message());
     let created = created.json();
     assert_eq!(created["Driver"], "local");
     assert!(created["Mountpoint"].as_str().is_some_and(|path| path.contains("/films/")));
-    let nameless = board.post("/volumes/create", &json!({})).await.json();
+    let nameless = node.post("/volumes/create", &json!({})).await.json();
     assert_eq!(nameless["Name"].as_str().map(str::len), Some(64));
-    assert_eq!(board.get("/volumes/films").await.json(), created);
-    assert_eq!(names(&board.get("/volumes").await.json()).len(), 2);
+    assert_eq!(node.get("/volumes/films").await.json(), created);
+    assert_eq!(names(&node.get("/volumes").await.json()).len(), 2);
     for (filter, found) in [
         (r#"{"name":["film"]}"#, 1),
         (r#"{"label":["room=kitchen"]}"#, 1),
@@ -29,29 +29,29 @@ async fn volumes_are_created_listed_inspected_and_removed() {
         (r#"{"dangling":["false"]}"#, 0),
     ] {
         let query = form_urlencoded::byte_serialize(filter.as_bytes()).collect::<String>();
-        let listed = board.get(&format!("/volumes?filters={query}")).await.json();
+        let listed = node.get(&format!("/volumes?filters={query}")).await.json();
         assert_eq!(names(&listed).len(), found, "{filter}");
     }
-    let usage = board.get("/system/df").await.json();
+    let usage = node.get("/system/df").await.json();
     let films = usage["Volumes"].as_array().expect("a list").iter();
     let films = films.filter(|volume| volume["Name"] == "films").collect::<Vec<_>>();
     assert_eq!(films[0]["UsageData"], json!({"RefCount": 0, "Size": 0}));
-    let part = board.get("/system/df?type=volume&type=container").await.json();
+    let part = node.get("/system/df?type=volume&type=container").await.json();
     assert_eq!((&part["Volumes"], &part["Images"]), (&usage["Volumes"], &Value::Null));
     assert_eq!(part["Containers"], json!([]));
-    assert_eq!(board.get("/system/df?type=colour").await.status, 400);
-    let pruned = board.post("/volumes/prune", &Value::Null).await.json();
+    assert_eq!(node.get("/system/df?type=colour").await.status, 400);
+    let pruned = node.post("/volumes/prune", &Value::Null).await.json();
     assert_eq!(pruned["VolumesDeleted"], json!([nameless["Name"]]), "only anonymous volumes");
-    assert_eq!(board.delete("/volumes/films").await.status, 204);
-    let gone = board.delete("/volumes/films").await;
+    assert_eq!(node.delete("/volumes/films").await.status, 204);
+    let gone = node.delete("/volumes/films").await;
     assert_eq!((gone.status, gone.message().as_str()), (404, "get films: no such volume"));
-    assert_eq!(board.delete("/volumes/films?force=1").await.status, 204);
+    assert_eq!(node.delete("/volumes/films?force=1").await.status, 204);
 }
 
 #[tokio::test]
 async fn invalid_volumes_are_rejected() {
     let world = World::new(1);
-    let board = world.board(1);
+    let node = world.node(1);
     for (asked, status, word) in [
         (json!({"Name": "a/b"}), 400, "invalid volume name"),
         (json!({"Name": "a", "Driver": "rexray"}), 404, "unknown volume driver `rexray`"),
@@ -59,7 +59,7 @@ async fn invalid_volumes_are_rejected() {
         (json!({"Name": "a", "DriverOpts": {"colour": "red"}}), 400, "\"colour\""),
         (json!({"Name": "a", "ClusterVolumeSpec": {"Group": "x"}}), 501, "ClusterVolumeSpec"),
     ] {
-        let refused = board.post("/volumes/create", &asked).await;
+        let refused = node.post("/volumes/create", &asked).await;
         assert_eq!(refused.status, status, "{asked}");
         assert!(refused.message().contains(word), "{}", refused.message());
     }
@@ -69,52 +69,52 @@ async fn invalid_volumes_are_rejected() {
 async fn volumes_of_all_nodes_are_reachable_from_any_node() {
     let world = World::new(2);
     for (number, name) in [(1, "films"), (2, "songs"), (2, "films")] {
-        let board = world.board(number);
-        assert_eq!(board.post("/volumes/create", &json!({"Name": name})).await.status, 201);
+        let node = world.node(number);
+        assert_eq!(node.post("/volumes/create", &json!({"Name": name})).await.status, 201);
     }
-    let board = world.board(1);
-    let listed = board.get("/bramble/volumes").await.json();
+    let node = world.node(1);
+    let listed = node.get("/bramble/volumes").await.json();
     let listed = listed.as_array().expect("a list").iter();
     let places: Vec<_> = listed.map(|it| (it["Name"].clone(), it["Hostname"].clone())).collect();
     let expected = [("films", "board1"), ("films", "board2"), ("songs", "board2")];
-    assert_eq!(places, expected.map(|(name, board)| (json!(name), json!(board))));
-    assert_eq!(board.delete("/bramble/volumes/films?node=board2").await.status, 204);
-    let left = board.get("/bramble/volumes?node=board2").await.json();
+    assert_eq!(places, expected.map(|(name, node)| (json!(name), json!(node))));
+    assert_eq!(node.delete("/bramble/volumes/films?node=board2").await.status, 204);
+    let left = node.get("/bramble/volumes?node=board2").await.json();
     assert_eq!(left.as_array().map(Vec::len), Some(1));
-    assert_eq!(board.get("/volumes/films").await.status, 200, "the local volume still exists");
+    assert_eq!(node.get("/volumes/films").await.status, 200, "the local volume still exists");
 }
 
 #[tokio::test]
 async fn a_volume_archive_is_restored_on_another_node() {
     let world = World::new(2);
-    let board = world.board(1);
+    let node = world.node(1);
     let files = |volume: &Value| {
         std::path::PathBuf::from(volume["Mountpoint"].as_str().expect("a path")).join("row")
     };
-    let made = board.post("/volumes/create", &json!({"Name": "db"})).await.json();
+    let made = node.post("/volumes/create", &json!({"Name": "db"})).await.json();
     std::fs::write(files(&made), "one").expect("written");
-    let archive = board.get("/bramble/volumes/db/archive?compression=zstd").await;
+    let archive = node.get("/bramble/volumes/db/archive?compression=zstd").await;
     assert_eq!(archive.status, 200);
     let restore = "/bramble/volumes/db/restore?node=board2";
-    let answer = board.send("POST", restore, archive.body.clone()).await;
+    let answer = node.send("POST", restore, archive.body.clone()).await;
     assert_eq!(answer.status, 204, "{}", String::from_utf8_lossy(&answer.body));
-    let copy = world.board(2).get("/volumes/db").await.json();
+    let copy = world.node(2).get("/volumes/db").await.json();
     assert_eq!(std::fs::read_to_string(files(&copy)).expect("it exists"), "one");
 
     // A truncated archive neither changes nor creates a volume.
     std::fs::write(files(&copy), "two").expect("written");
     let half = archive.body[..archive.body.len() / 2].to_vec();
-    assert_eq!(board.send("POST", restore, half.clone()).await.status, 400);
+    assert_eq!(node.send("POST", restore, half.clone()).await.status, 400);
     assert_eq!(std::fs::read_to_string(files(&copy)).expect("it exists"), "two");
-    assert_eq!(board.send("POST", "/bramble/volumes/new/restore", half).await.status, 400);
-    assert_eq!(board.get("/volumes/new").await.status, 404);
+    assert_eq!(node.send("POST", "/bramble/volumes/new/restore", half).await.status, 400);
+    assert_eq!(node.get("/volumes/new").await.status, 404);
 
-    let one = board.get("/bramble/volumes/db/archive?path=/row&name=copy").await;
+    let one = node.get("/bramble/volumes/db/archive?path=/row&name=copy").await;
     let into = "/bramble/volumes/db/archive?path=/";
-    assert_eq!(board.send("PUT", into, one.body).await.status, 204);
-    let looked = board.get("/bramble/volumes/db/file?path=/copy").await.json();
+    assert_eq!(node.send("PUT", into, one.body).await.status, 204);
+    let looked = node.get("/bramble/volumes/db/file?path=/copy").await.json();
     assert_eq!(looked, json!({"Name": "copy", "Size": 3, "IsFolder": false}));
-    let missing = board.get("/bramble/volumes/db/archive?path=/none").await;
+    let missing = node.get("/bramble/volumes/db/archive?path=/none").await;
     assert_eq!(
         (missing.status, missing.message().as_str()),
         (404, "no such file in volume db: /none")

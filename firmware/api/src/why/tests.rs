@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use crate::fixture::{World, create, node_id, with};
 
 async fn why(world: &std::sync::Arc<World>, name: &str) -> Value {
-    let answer = world.board(2).get(&format!("/bramble/why?of={name}")).await;
+    let answer = world.node(2).get(&format!("/bramble/why?of={name}")).await;
     assert_eq!(answer.status, 200, "{}", String::from_utf8_lossy(&answer.body));
     answer.json()
 }
@@ -11,7 +11,7 @@ async fn why(world: &std::sync::Arc<World>, name: &str) -> Value {
 #[tokio::test]
 async fn services_tasks_and_nodes_are_explained_by_name_or_id() {
     let world = World::new(2);
-    let service = create(&world.board(1), &with("/Name", json!("web"))).await;
+    let service = create(&world.node(1), &with("/Name", json!("web"))).await;
     let task = world.run_task(service, 1, 1);
     for (name, kind, id) in [
         ("web".to_owned(), "service", service.to_string()),
@@ -27,7 +27,7 @@ async fn services_tasks_and_nodes_are_explained_by_name_or_id() {
         assert!(told["answer"].as_str().is_some_and(|answer| answer.ends_with('.')), "{told}");
     }
     for (path, status) in [("?of=wbe", 404), ("", 200), ("?of=", 200)] {
-        let answer = world.board(1).get(&format!("/bramble/why{path}")).await;
+        let answer = world.node(1).get(&format!("/bramble/why{path}")).await;
         assert_eq!(answer.status, status, "{path}");
     }
 }
@@ -35,7 +35,7 @@ async fn services_tasks_and_nodes_are_explained_by_name_or_id() {
 #[tokio::test]
 async fn quorum_loss_is_reported_first() {
     let world = World::new(3);
-    create(&world.board(1), &with("/Name", json!("web"))).await;
+    create(&world.node(1), &with("/Name", json!("web"))).await;
     world.lead(None);
     let told = why(&world, "web").await;
     assert_eq!((&told["is_fine"], &told["facts"][0]["about"]), (&json!(false), &json!("cluster")));
@@ -44,7 +44,7 @@ async fn quorum_loss_is_reported_first() {
 #[tokio::test]
 async fn a_stack_is_explained_by_its_services() {
     let world = World::new(2);
-    create(&world.board(1), &with("/Labels", json!({"com.docker.stack.namespace": "shop"}))).await;
+    create(&world.node(1), &with("/Labels", json!({"com.docker.stack.namespace": "shop"}))).await;
     let stack = why(&world, "shop").await;
     assert_eq!(stack["answer"], "Stack shop has 0 of 1 services in the desired state.");
     assert_eq!((&stack["kind"], &stack["facts"][0]["about"]), (&json!("stack"), &json!("web")));

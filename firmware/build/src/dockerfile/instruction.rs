@@ -105,7 +105,7 @@ pub enum RunNetwork {
     /// `none`
     Nothing,
     /// `host`
-    Board,
+    Host,
 }
 
 /// The arguments of `HEALTHCHECK`.
@@ -302,7 +302,7 @@ fn run(
             ("mount", _) => mounts.push(MountOptions::parse(&value)?),
             ("network", "default") => network = RunNetwork::Default,
             ("network", "none") => network = RunNetwork::Nothing,
-            ("network", "host") => network = RunNetwork::Board,
+            ("network", "host") => network = RunNetwork::Host,
             ("security", "sandbox") => {}
             _ => return Err(format!("RUN --{name}={value} is not supported")),
         }

@@ -166,7 +166,7 @@ fn table(cluster: &Cluster) -> Table {
         ("STATE", "State"),
     ];
     let mut table = Table::new(COLUMNS);
-    for row in lists::boards(cluster, cluster.at, 0).rows {
+    for row in lists::nodes(cluster, cluster.at, 0).rows {
         let cells = COLUMNS
             .iter()
             .zip(row.cells)

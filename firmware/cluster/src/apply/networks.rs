@@ -29,7 +29,7 @@ impl ClusterState {
             self.check_subnet(wanted.subnet, replaced.unwrap_or(id))?;
             match spec.driver.is_lan() {
                 true => self.check_range(wanted)?,
-                false => self.check_boards_subnets(wanted.subnet)?,
+                false => self.check_node_subnets(wanted.subnet)?,
             }
         }
         let mut networks = self.networks.clone();
@@ -70,7 +70,7 @@ impl ClusterState {
         for subnet in subnets {
             self.check_subnet(*subnet, id)?;
             if !network.spec.driver.is_lan() {
-                self.check_boards_subnets(*subnet)?;
+                self.check_node_subnets(*subnet)?;
             }
         }
         let subnets = subnets.to_vec();
@@ -153,7 +153,7 @@ impl ClusterState {
     }
 
     /// Rejects a subnet that overlaps a node's host network.
-    fn check_boards_subnets(&self, subnet: Subnet) -> Result<(), Rejection> {
+    fn check_node_subnets(&self, subnet: Subnet) -> Result<(), Rejection> {
         for node in self.nodes.values() {
             let theirs = node.description.networks.iter();
             if let Some(other) = theirs.copied().find(|theirs| theirs.overlaps(subnet)) {
@@ -201,8 +201,8 @@ impl ClusterState {
             users.dedup();
         }
         users.extend(self.attached_containers_on(id).map(|attached| {
-            let board = self.node(attached.node).map(|node| node.description.hostname.as_str());
-            format!("container {} on {}", attached.name(), board.unwrap_or_default())
+            let node = self.node(attached.node).map(|node| node.description.hostname.as_str());
+            format!("container {} on {}", attached.name(), node.unwrap_or_default())
         }));
         if users.is_empty() {
             return Ok(());

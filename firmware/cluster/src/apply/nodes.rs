@@ -184,7 +184,7 @@ impl ClusterState {
             node.status = NodeStatus { state: NodeState::Down, since: stamp.at, message };
             is_news
         })?;
-        self.forget_board(id, "left", stamp);
+        self.forget_node(id, "left", stamp);
         Ok(Applied::Done)
     }
 
@@ -203,12 +203,12 @@ impl ClusterState {
                 Arc::make_mut(&mut self.removed_nodes).remove(&oldest);
             }
         }
-        self.forget_board(id, "was removed from", stamp);
+        self.forget_node(id, "was removed from", stamp);
         Ok(Applied::Done)
     }
 
     /// Releases the images and tasks of a node that left or was removed.
-    fn forget_board(&mut self, id: NodeId, parted: &str, stamp: Stamp) {
+    fn forget_node(&mut self, id: NodeId, parted: &str, stamp: Stamp) {
         self.drop_holder(id);
         self.remove_attached_containers_of(id);
         self.forget_spare_volumes(id);

@@ -39,7 +39,7 @@ struct Spare {
 }
 
 impl Budget {
-    pub(crate) fn of_this_board() -> Self {
+    pub(crate) fn of_this_node() -> Self {
         let memory = nix::sys::sysinfo::sysinfo().map_or(u64::MAX, |it| it.ram_total());
         Self { bytes: memory / SHARE, added: 0 }
     }

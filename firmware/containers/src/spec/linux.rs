@@ -46,7 +46,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Linux
     ] {
         match owner {
             Namespace::Own => namespaces.push(namespace(kind).build()?),
-            Namespace::Board => {}
+            Namespace::Host => {}
             Namespace::Of(pid) => {
                 namespaces.push(namespace(kind).path(format!("/proc/{pid}/ns/{kind}")).build()?);
             }
@@ -70,7 +70,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Linux
         .namespaces(namespaces)
         .resources(resources)
         .devices(devices.nodes)
-        .sysctl(sysctls(&request.spec.sysctls, request.network != NetworkMode::Board)?)
+        .sysctl(sysctls(&request.spec.sysctls, request.network != NetworkMode::Host)?)
         .masked_paths(hidden(&request.privileges.masked_paths, &MASKED))
         .readonly_paths(hidden(&request.privileges.read_only_paths, &READ_ONLY))
         .build()?)

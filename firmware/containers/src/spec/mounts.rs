@@ -11,7 +11,7 @@ use oci_spec::runtime::Mount as OciMount;
 use super::SpecError;
 use crate::{
     ContainerRequest, Layout, Namespace,
-    board_paths::{self, BoardPath},
+    host_paths::{self, HostPath},
     cgroups, disk_paths,
     volumes::{self, ANONYMOUS_LABEL, NewVolume},
 };
@@ -36,7 +36,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
     if request.privileges.is_privileged {
         mounts.open_system();
     }
-    if request.sharing.ipc == Namespace::Board {
+    if request.sharing.ipc == Namespace::Host {
         mounts.share("/dev/shm");
         mounts.share("/dev/mqueue");
     }
@@ -77,7 +77,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
 
 impl Mounts {
     /// Resolves a bind mount source, and records it if it must be created.
-    fn board_path(
+    fn host_path(
         &mut self,
         layout: &Layout,
         field: &str,
@@ -86,15 +86,15 @@ impl Mounts {
         if !source.starts_with('/') {
             return Err(SpecError::new(field, format!("`{source}` is not an absolute path")));
         }
-        match board_paths::find(layout, Path::new(source)) {
-            BoardPath::There(path) => Ok(path),
-            BoardPath::Unavailable(outage) => Err(SpecError::new(field, outage)),
-            BoardPath::ToMake(path) | BoardPath::Remote(path) => {
+        match host_paths::find(layout, Path::new(source)) {
+            HostPath::There(path) => Ok(path),
+            HostPath::Unavailable(outage) => Err(SpecError::new(field, outage)),
+            HostPath::ToMake(path) | HostPath::Remote(path) => {
                 self.directories.push(path.clone());
                 Ok(path)
             }
             // Docker's message.
-            BoardPath::Missing => Err(SpecError::new(
+            HostPath::Missing => Err(SpecError::new(
                 field,
                 format!(
                     "invalid mount config for type \"bind\": bind source path does not exist: \
@@ -132,7 +132,7 @@ impl Mounts {
         let access = if mount.is_read_only { "ro" } else { "rw" };
         match &mount.kind {
             MountKind::Bind { source, propagation } => {
-                let source = self.board_path(layout, &format!("{field}.source"), source)?;
+                let source = self.host_path(layout, &format!("{field}.source"), source)?;
                 let propagation = match propagation {
                     Propagation::Private => "rprivate",
                     Propagation::Slave => "rslave",
@@ -143,7 +143,7 @@ impl Mounts {
                 let Some(directory) = mount.bound_path() else { return Ok(()) };
                 for rest in disk_paths::below(layout, &directory) {
                     let path = format!("{directory}/{}", rest.display());
-                    let disk = self.board_path(layout, &format!("{field}.source"), &path)?;
+                    let disk = self.host_path(layout, &format!("{field}.source"), &path)?;
                     self.directories.push(source.join(&rest));
                     self.entries.push(entry(target.join(rest), "bind", &disk, &options));
                 }

@@ -43,7 +43,7 @@ pub(super) fn files(
 ) -> Result<HostFiles, SpecError> {
     let (ip, resolver) = match network {
         NetworkMode::Own(own) => (own.ip, own.resolver),
-        NetworkMode::Board => (None, None),
+        NetworkMode::Host => (None, None),
     };
     let mut hosts = String::from(
         "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n\
@@ -95,10 +95,10 @@ fn resolv_conf(
         // Try a name without a dot as a cluster name before applying search domains.
         let _ = writeln!(text, "nameserver {resolver}\noptions ndots:0");
         if spec.dns_search.is_empty() {
-            text.push_str(&lines(&board_resolv_conf(), &["search", "domain"]));
+            text.push_str(&lines(&host_resolv_conf(), &["search", "domain"]));
         }
     } else if spec.dns_servers.is_empty() {
-        text = inherited(spec, &board_resolv_conf());
+        text = inherited(spec, &host_resolv_conf());
     }
     for (field, word, list) in
         [("dns_search", "search", &spec.dns_search), ("dns_options", "options", &spec.dns_options)]
@@ -114,7 +114,7 @@ fn resolv_conf(
 }
 
 /// The host's `resolv.conf`.
-pub(crate) fn board_resolv_conf() -> String {
+pub(crate) fn host_resolv_conf() -> String {
     let mut text = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     if text.len() > RESOLV_CONF_BYTES {
         text.clear();

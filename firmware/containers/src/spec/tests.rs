@@ -13,13 +13,13 @@ use crate::{
 fn request(change: impl FnOnce(&mut ContainerRequest)) -> ContainerRequest {
     let mut request = ContainerRequest {
         id: ContainerId::from_random(7),
-        owner: Owner::Board,
+        owner: Owner::Standalone,
         spec: ContainerSpec { arguments: texts(&["/program"]), ..ContainerSpec::default() },
         exposed_ports: BTreeSet::new(),
         resources: ResourceLimits::default(),
         log_driver: None,
         rootfs: PathBuf::from("/nowhere"),
-        network: NetworkMode::Board,
+        network: NetworkMode::Host,
         log: None,
         share: Share::default(),
         privileges: Privileges::default(),
@@ -65,7 +65,7 @@ fn the_defaults_match_dockers() {
     assert_eq!(config["process"]["cwd"], json!("/"));
     assert_eq!(order.stop_signal, nix::libc::SIGTERM);
     assert_eq!(order.grace_milliseconds, 10_000);
-    assert_eq!(order.owner, Owner::Board);
+    assert_eq!(order.owner, Owner::Standalone);
 }
 
 #[test]

@@ -72,7 +72,7 @@ impl Life {
     }
 
     /// Whether the watchdog may still be fed.
-    fn is_board_alive(&self, now: Instant) -> bool {
+    fn is_node_alive(&self, now: Instant) -> bool {
         now.saturating_duration_since(self.last_sign) < self.node_timeout
     }
 }
@@ -92,7 +92,7 @@ impl State {
             return;
         }
         self.life.feed_at = now + FEED_EVERY;
-        if self.ending.is_some() || self.life.is_board_alive(now) {
+        if self.ending.is_some() || self.life.is_node_alive(now) {
             // Any byte feeds it. Avoid `V`, which allows it to be disarmed (watchdog-api.rst).
             let _ = (&**watchdog).write(b"\0");
         }
@@ -146,7 +146,7 @@ mod tests {
         life.sign(now);
         life.ends();
         life.begins(now + life.daemon_timeout);
-        assert!(life.is_board_alive(now + life.daemon_timeout * 3));
-        assert!(!life.is_board_alive(now + life.node_timeout));
+        assert!(life.is_node_alive(now + life.daemon_timeout * 3));
+        assert!(!life.is_node_alive(now + life.node_timeout));
     }
 }

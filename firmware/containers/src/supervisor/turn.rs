@@ -130,7 +130,7 @@ impl State {
             lease: Lease::default(),
             ending: None,
             buffer: Vec::new(),
-            log_budget: Budget::of_this_board(),
+            log_budget: Budget::of_this_node(),
             next_token: FIRST_TOKEN,
             signals,
             listener,

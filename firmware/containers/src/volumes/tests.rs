@@ -13,7 +13,7 @@ fn volume(name: &str, fill_from: Option<&str>) -> NewVolume {
     }
 }
 
-fn board() -> (tempfile::TempDir, Layout, PathBuf) {
+fn node() -> (tempfile::TempDir, Layout, PathBuf) {
     let base = tempfile::tempdir().unwrap();
     let layout = Layout::new(base.path().join("run"), base.path(), "");
     let rootfs = base.path().join("root");
@@ -23,7 +23,7 @@ fn board() -> (tempfile::TempDir, Layout, PathBuf) {
 
 #[test]
 fn a_new_volume_is_populated_from_the_image() {
-    let (_base, layout, rootfs) = board();
+    let (_base, layout, rootfs) = node();
     fs::create_dir_all(rootfs.join("var/data/deep")).unwrap();
     fs::write(rootfs.join("var/data/deep/file"), "text").unwrap();
     fs::set_permissions(rootfs.join("var/data"), fs::Permissions::from_mode(0o751)).unwrap();
@@ -39,7 +39,7 @@ fn a_new_volume_is_populated_from_the_image() {
 
 #[test]
 fn a_volume_is_filled_from_another_file_system() {
-    let (_base, layout, _) = board();
+    let (_base, layout, _) = node();
     let rootfs = tempfile::tempdir_in("/dev/shm").unwrap();
     fs::create_dir(rootfs.path().join("data")).unwrap();
     fs::write(rootfs.path().join("data/file"), "text").unwrap();
@@ -49,7 +49,7 @@ fn a_volume_is_filled_from_another_file_system() {
 
 #[test]
 fn a_volume_with_files_is_left_alone_and_an_empty_one_is_filled() {
-    let (_base, layout, rootfs) = board();
+    let (_base, layout, rootfs) = node();
     fs::create_dir_all(rootfs.join("data")).unwrap();
     fs::write(rootfs.join("data/of-image"), "").unwrap();
     let volumes = layout.volumes();
@@ -71,7 +71,7 @@ fn a_volume_with_files_is_left_alone_and_an_empty_one_is_filled() {
 
 #[test]
 fn an_interrupted_population_starts_over() {
-    let (_base, layout, rootfs) = board();
+    let (_base, layout, rootfs) = node();
     fs::create_dir_all(rootfs.join("data")).unwrap();
     fs::write(rootfs.join("data/whole"), "").unwrap();
     create(&layout.volumes(), "half", &About::default()).unwrap();
@@ -87,7 +87,7 @@ fn an_interrupted_population_starts_over() {
 
 #[test]
 fn only_a_containers_anonymous_volumes_are_removed_with_it() {
-    let (_base, layout, rootfs) = board();
+    let (_base, layout, rootfs) = node();
     let two = ContainerId::from_random(2);
     for name in [anonymous_name(ONE, 0), anonymous_name(ONE, 1), anonymous_name(two, 0)] {
         assert_eq!(name.len(), 64);
@@ -107,7 +107,7 @@ fn names_follow_dockers_rule() {
 
 #[test]
 fn changed_driver_options_are_applied_to_a_share_and_refused_for_local_data() {
-    let (_base, layout, _) = board();
+    let (_base, layout, _) = node();
     let volumes = layout.volumes();
     let share = |name, device| {
         let options = [("type", "nfs"), ("device", device)];

@@ -5,13 +5,13 @@ use std::time::Duration;
 use bramble_containers::{Attached, LogQuery, LogReader, LogStream};
 use tokio::io::AsyncWriteExt;
 
-use crate::board::{Board, ended, run};
+use crate::test_node::{TestNode, ended, run};
 
 #[tokio::test]
 async fn an_attachment_forwards_every_byte_both_ways() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
-    let mut request = board.shell(1, "cat; echo end >&2");
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let mut request = node.shell(1, "cat; echo end >&2");
     request.spec.has_open_stdin = true;
     let id = request.id;
     // Attach before the start, so that no output is missed.
@@ -46,17 +46,17 @@ async fn an_attachment_forwards_every_byte_both_ways() {
         "the container has exited"
     );
     supervisor.remove(id).await.unwrap();
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 #[tokio::test]
 async fn a_log_can_span_several_runs() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let directory = supervisor.layout().lasting_log("one");
     std::fs::create_dir_all(directory.parent().unwrap()).unwrap();
     for number in [1, 2] {
-        let mut request = board.shell(number, &format!("echo run {number}"));
+        let mut request = node.shell(number, &format!("echo run {number}"));
         request.log = Some(directory.clone());
         let id = request.id;
         run(&supervisor, request).await;

@@ -2,20 +2,20 @@
 
 use bramble_containers::ContainerState;
 
-use crate::board::{Board, ended, exec};
+use crate::test_node::{TestNode, ended, exec};
 
 const CYCLES: u128 = 200;
 const AT_ONCE: usize = 16;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_hundred_cycles_in_parallel_leave_nothing_behind() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let turns = std::sync::Arc::new(tokio::sync::Semaphore::new(AT_ONCE));
     let mut cycles = Vec::new();
     for number in 1..=CYCLES {
         let (supervisor, turns) = (supervisor.clone(), turns.clone());
-        let request = board.shell(number, "echo begun; sleep 1000 & sleep 1000");
+        let request = node.shell(number, "echo begun; sleep 1000 & sleep 1000");
         cycles.push(tokio::spawn(async move {
             let _turn = turns.acquire().await.unwrap();
             let id = request.id;
@@ -39,22 +39,22 @@ async fn two_hundred_cycles_in_parallel_leave_nothing_behind() {
         cycle.await.unwrap();
     }
     assert_eq!(supervisor.list(), []);
-    board.assert_clean().await;
-    let files = std::fs::read_dir(format!("/proc/{}/fd", board.supervisor.id())).unwrap().count();
+    node.assert_clean().await;
+    let files = std::fs::read_dir(format!("/proc/{}/fd", node.supervisor.id())).unwrap().count();
     assert!(files < 20, "the supervisor has {files} open files");
 }
 
 #[tokio::test]
 async fn a_failed_start_reports_the_cause_and_leaks_nothing() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     for (number, program, reason) in [
         (1, "/bin/missing", "no such file or directory"),
         (2, "missing", "executable file not found in $PATH"),
         (3, "/etc/passwd", "permission denied"),
         (4, "/etc", "is a directory"),
     ] {
-        let mut request = board.shell(number, "");
+        let mut request = node.shell(number, "");
         let id = request.id;
         request.spec.arguments = vec![program.to_owned()];
         supervisor.create(request).await.unwrap();
@@ -63,14 +63,14 @@ async fn a_failed_start_reports_the_cause_and_leaks_nothing() {
         assert!(matches!(supervisor.list()[0].state, ContainerState::NotStarted { .. }));
         supervisor.remove(id).await.unwrap();
     }
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 #[tokio::test]
 async fn invalid_requests_are_rejected() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
-    let request = board.shell(1, "sleep 1000");
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let request = node.shell(1, "sleep 1000");
     let id = request.id;
     let text = |error: bramble_containers::CallError| error.to_string();
     assert!(text(supervisor.start(id).await.unwrap_err()).starts_with("no such container"));
@@ -86,5 +86,5 @@ async fn invalid_requests_are_rejected() {
     ended(&supervisor, id).await;
     assert!(text(supervisor.signal(id, 9).await.unwrap_err()).ends_with("is not running"));
     supervisor.remove(id).await.unwrap();
-    board.assert_clean().await;
+    node.assert_clean().await;
 }

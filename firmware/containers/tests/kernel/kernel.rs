@@ -3,7 +3,7 @@
 #![expect(clippy::tests_outside_test_module, reason = "this crate contains only tests")]
 
 mod attachments;
-mod board;
+mod test_node;
 mod cycles;
 mod lifecycle;
 mod limits;

@@ -5,13 +5,13 @@ use std::time::Duration;
 use bramble_containers::{ContainerState, ExecIo, ExecRequest, TerminalSize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::board::{Board, ended, exec, log, output, run};
+use crate::test_node::{TestNode, ended, exec, log, output, run};
 
 #[tokio::test]
 async fn a_container_runs_and_its_exit_code_and_output_are_kept() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
-    let request = board.shell(1, "echo out; echo err >&2; exit 42");
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let request = node.shell(1, "echo out; echo err >&2; exit 42");
     let id = request.id;
     let exit = run(&supervisor, request).await;
     assert_eq!((exit.code, exit.is_out_of_memory), (42, false));
@@ -19,14 +19,14 @@ async fn a_container_runs_and_its_exit_code_and_output_are_kept() {
     assert!(text.contains("out\n") && text.contains("err\n"), "{text:?}");
     supervisor.remove(id).await.unwrap();
     assert_eq!(supervisor.list(), []);
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 #[tokio::test]
 async fn an_exec_runs_and_reports_its_exit_code() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
-    let request = board.shell(1, "sleep 1000");
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let request = node.shell(1, "sleep 1000");
     let id = request.id;
     supervisor.create(request).await.unwrap();
     let pid = supervisor.start(id).await.unwrap();
@@ -35,26 +35,26 @@ async fn an_exec_runs_and_reports_its_exit_code() {
     supervisor.signal(id, 9).await.unwrap();
     assert_eq!(ended(&supervisor, id).await.code, 137);
     supervisor.remove(id).await.unwrap();
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 #[tokio::test]
 async fn a_container_may_have_a_terminal() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
-    let mut request = board.shell(1, "tty; echo $TERM; exit 4");
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let mut request = node.shell(1, "tty; echo $TERM; exit 4");
     request.spec.has_terminal = true;
     let id = request.id;
     assert_eq!(output(&supervisor, request).await, (4, "/dev/pts/0\r\nxterm\r\n".to_owned()));
     supervisor.remove(id).await.unwrap();
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 #[tokio::test]
 async fn an_exec_may_have_a_terminal() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
-    let request = board.shell(1, "sleep 1000");
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let request = node.shell(1, "sleep 1000");
     let id = request.id;
     supervisor.create(request).await.unwrap();
     supervisor.start(id).await.unwrap();
@@ -78,11 +78,11 @@ async fn an_exec_may_have_a_terminal() {
 
 #[tokio::test]
 async fn an_init_reaps_orphans_and_forwards_signals() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let line = "trap 'ps -o pid,stat,comm; exit 11' TERM; (sleep 0.05 &); echo ready; \
         while true; do usleep 10000; done";
-    let mut request = board.shell(1, line);
+    let mut request = node.shell(1, line);
     request.spec.has_init = Some(true);
     let id = request.id;
     supervisor.create(request).await.unwrap();
@@ -100,12 +100,12 @@ async fn an_init_reaps_orphans_and_forwards_signals() {
 
 #[tokio::test]
 async fn a_real_time_signal_terminates_a_container() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     // The inner shell is not PID 1, which would ignore the signal.
-    let request = board.shell(1, "sh -c 'kill -40 $$'; exit $?");
+    let request = node.shell(1, "sh -c 'kill -40 $$'; exit $?");
     assert_eq!(run(&supervisor, request).await.code, 128 + 40);
-    let mut request = board.shell(2, "trap 'exit 12' 37; while true; do usleep 10000; done");
+    let mut request = node.shell(2, "trap 'exit 12' 37; while true; do usleep 10000; done");
     request.spec.stop_signal = "SIGRTMIN+3".to_owned();
     let id = request.id;
     supervisor.create(request).await.unwrap();
@@ -117,16 +117,16 @@ async fn a_real_time_signal_terminates_a_container() {
 
 #[tokio::test]
 async fn an_idle_supervisor_neither_wakes_nor_writes() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
-    let request = board.shell(1, "exec sleep 1000");
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let request = node.shell(1, "exec sleep 1000");
     let id = request.id;
     supervisor.create(request).await.unwrap();
     supervisor.start(id).await.unwrap();
     tokio::time::sleep(Duration::from_millis(300)).await;
-    let before = work_of(board.supervisor.id());
+    let before = work_of(node.supervisor.id());
     tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(work_of(board.supervisor.id()), before, "wake-ups, and bytes written");
+    assert_eq!(work_of(node.supervisor.id()), before, "wake-ups, and bytes written");
 }
 
 /// How often a process was woken, and how many bytes it has written.

@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 use bramble_cluster::{ContainerSpec, Labels, Mount, MountKind, Propagation, Ulimit};
 use bramble_containers::{ContainerRequest, CreateError, ExecIo, ExecRequest};
 
-use crate::board::{Board, exec, output};
+use crate::test_node::{TestNode, exec, output};
 
 /// Changes a request's container.
 fn with(
@@ -22,12 +22,12 @@ fn text(list: &[&str]) -> Vec<String> {
 
 #[tokio::test]
 async fn the_default_profile_is_in_force() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let line = "grep -E '^(Cap|NoNewPrivs|Seccomp:|SigBlk)' /proc/self/status; \
         unshare -U true; mount -t tmpfs none /tmp; echo x > /proc/sys/kernel/hostname; \
         ls /proc/self/fd; cat /proc/acpi/* /sys/firmware/* 2>&1 | wc -c; umask; ls -l /dev";
-    let (_, log) = output(&supervisor, board.shell(1, line)).await;
+    let (_, log) = output(&supervisor, node.shell(1, line)).await;
     // Docker's default set.
     for line in ["CapEff:\t00000000a80425fb", "CapBnd:\t00000000a80425fb", "NoNewPrivs:\t0"] {
         assert!(log.contains(line), "{line} in {log}");
@@ -46,9 +46,9 @@ async fn the_default_profile_is_in_force() {
 
 #[tokio::test]
 async fn seccomp_refuses_what_the_kernel_would_allow() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
-    let request = board.shell(1, "sleep 1000");
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let request = node.shell(1, "sleep 1000");
     let id = request.id;
     supervisor.create(request).await.unwrap();
     supervisor.start(id).await.unwrap();
@@ -66,46 +66,46 @@ async fn seccomp_refuses_what_the_kernel_would_allow() {
 
 #[tokio::test]
 async fn a_privileged_container_can_create_nested_cgroups() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let line = "for cgroup in /sys/fs/cgroup /sys/fs/cgroup/memory; do \
         [ ! -e $cgroup/cgroup.procs ] || { mkdir $cgroup/own && echo made; }; done; \
         mkdir -p /sys/fs/cgroup/systemd/own";
-    let mut request = board.shell(1, line);
+    let mut request = node.shell(1, line);
     request.privileges.is_privileged = true;
     let id = request.id;
     assert_eq!(output(&supervisor, request).await.1, "made\n");
     let systemd = std::path::Path::new("/sys/fs/cgroup/systemd/own");
     assert!(!systemd.exists(), "this hierarchy belongs to the host's systemd");
     supervisor.remove(id).await.unwrap();
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 #[tokio::test]
 async fn capabilities_are_added_and_dropped() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let line = "grep CapEff /proc/self/status; chown 5 /tmp && echo changed";
-    let dropped = with(board.shell(1, line), |spec| spec.capabilities_dropped = text(&["ALL"]));
+    let dropped = with(node.shell(1, line), |spec| spec.capabilities_dropped = text(&["ALL"]));
     let (_, log) = output(&supervisor, dropped).await;
     assert!(log.contains("CapEff:\t0000000000000000") && !log.contains("changed"), "{log}");
     let line = "mount -t tmpfs none /tmp && echo mounted";
-    let added = with(board.shell(2, line), |spec| spec.capabilities_added = text(&["SYS_ADMIN"]));
+    let added = with(node.shell(2, line), |spec| spec.capabilities_added = text(&["SYS_ADMIN"]));
     assert_eq!(output(&supervisor, added).await.1, "mounted\n");
 }
 
 #[tokio::test]
 async fn a_setuid_program_gains_root_unless_that_is_disabled() {
-    let board = Board::start();
+    let node = TestNode::start();
     // A setuid root program, like `sudo`. It waits for a password.
-    let program = board.rootfs().join("bin/su");
+    let program = node.rootfs().join("bin/su");
     fs::remove_file(&program).unwrap();
     fs::copy("/usr/bin/busybox", &program).unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o4755)).unwrap();
-    let supervisor = board.connect().await;
+    let supervisor = node.connect().await;
     let line = "/bin/su </dev/null & until grep -q su /proc/$!/comm; do usleep 1000; done; \
         grep -E '^(Uid|CapEff|Seccomp:)' /proc/$!/status";
-    let as_user = |number, line| with(board.shell(number, line), |spec| spec.user = "web".into());
+    let as_user = |number, line| with(node.shell(number, line), |spec| spec.user = "web".into());
     let (_, log) = output(&supervisor, as_user(1, line)).await;
     assert!(log.contains("Uid:\t33\t0\t0") && log.contains("CapEff:\t00000000a80425fb"), "{log}");
     assert!(log.contains("Seccomp:\t2"), "{log}");
@@ -117,21 +117,21 @@ async fn a_setuid_program_gains_root_unless_that_is_disabled() {
 
 #[tokio::test]
 async fn access_to_other_devices_is_denied() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let line = "mknod /tmp/kmsg c 1 11 && echo made; head -c1 /tmp/kmsg; rm /tmp/kmsg; \
         head -c4 /dev/zero | wc -c; echo > /dev/null && echo null";
-    let (_, log) = output(&supervisor, board.shell(1, line)).await;
+    let (_, log) = output(&supervisor, node.shell(1, line)).await;
     assert!(log.contains("made\n") && log.contains("Operation not permitted"), "{log}");
     assert!(log.contains("4\n") && log.contains("null\n"), "{log}");
 }
 
 #[tokio::test]
 async fn users_are_found_by_name_and_number() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let line = "id; echo $HOME; pwd; grep CapEff /proc/self/status";
-    let named = with(board.shell(1, line), |spec| {
+    let named = with(node.shell(1, line), |spec| {
         spec.user = "web".to_owned();
         spec.directory = "/data".to_owned();
     });
@@ -139,22 +139,22 @@ async fn users_are_found_by_name_and_number() {
     assert!(log.contains("uid=33(web) gid=34(web) groups=29(audio),34(web)"), "{log}");
     assert!(log.contains("/data\n/data\n"), "{log}");
     assert!(log.contains("CapEff:\t0000000000000000"), "{log}");
-    let numbered = with(board.shell(2, "id"), |spec| {
+    let numbered = with(node.shell(2, "id"), |spec| {
         spec.user = "4711:12".to_owned();
         spec.groups = text(&["audio"]);
     });
     assert!(output(&supervisor, numbered).await.1.contains("uid=4711 gid=12 groups=12,29(audio)"));
-    let ghost = with(board.shell(3, "id"), |spec| spec.user = "ghost".to_owned());
+    let ghost = with(node.shell(3, "id"), |spec| spec.user = "ghost".to_owned());
     let error = supervisor.create(ghost).await.unwrap_err();
     assert!(matches!(&error, CreateError::Invalid(invalid) if invalid.field == "user"), "{error}");
 }
 
 #[tokio::test]
 async fn environment_hostname_and_hosts_match_the_request() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let line = "env; hostname; cat /etc/hostname /etc/hosts /etc/resolv.conf; df /dev/shm";
-    let request = with(board.shell(1, line), |spec| {
+    let request = with(node.shell(1, line), |spec| {
         spec.environment = text(&["A=b=c"]);
         spec.hostname = "web-3".to_owned();
         spec.hosts = text(&["10.1.2.3 db database"]);
@@ -176,18 +176,18 @@ async fn environment_hostname_and_hosts_match_the_request() {
     ] {
         assert!(log.contains(line), "{line:?} in {log}");
     }
-    let plain = output(&supervisor, board.shell(2, "hostname")).await.1;
+    let plain = output(&supervisor, node.shell(2, "hostname")).await.1;
     assert_eq!(plain.trim().len(), 12, "expected the ID prefix: {plain}");
 }
 
 #[tokio::test]
 async fn a_read_only_container_writes_only_to_writable_mounts() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let line = "touch /etc/x; touch /tmp/x && echo tmpfs; df /tmp | tail -1; stat -c %a /tmp; \
         touch /data/x && echo volume; cat /data/of-image; touch /outside/x; cat /outside/file; \
         mknod /data/null c 1 3; echo > /data/null; grep ' /data ' /proc/mounts";
-    let outside = board.rootfs().with_file_name("outside");
+    let outside = node.rootfs().with_file_name("outside");
     fs::create_dir(&outside).unwrap();
     fs::write(outside.join("file"), "from outside\n").unwrap();
     let mount =
@@ -208,7 +208,7 @@ async fn a_read_only_container_writes_only_to_writable_mounts() {
         mount(volume, "/data", false),
         mount(MountKind::Bind { source, propagation: Propagation::Private }, "/outside", true),
     ];
-    let request = with(board.shell(1, line), |spec| {
+    let request = with(node.shell(1, line), |spec| {
         spec.is_read_only = true;
         spec.mounts.clone_from(&mounts);
     });
@@ -220,62 +220,62 @@ async fn a_read_only_container_writes_only_to_writable_mounts() {
     assert!(log.contains("touch: /outside/x: Read-only") && log.contains("from outside"), "{log}");
     assert!(log.contains("nodev") && log.contains("/data/null: Permission denied"), "{log}");
     supervisor.remove(id).await.unwrap();
-    let again = with(board.shell(2, "ls /data"), |spec| spec.mounts = vec![mounts[1].clone()]);
+    let again = with(node.shell(2, "ls /data"), |spec| spec.mounts = vec![mounts[1].clone()]);
     assert!(output(&supervisor, again).await.1.contains("x\n"), "the volume outlives its container");
 }
 
 #[tokio::test]
 async fn a_container_has_the_requested_limits() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let request =
-        with(board.shell(1, "ulimit -n; ulimit -Hc; cat /proc/self/oom_score_adj"), |spec| {
+        with(node.shell(1, "ulimit -n; ulimit -Hc; cat /proc/self/oom_score_adj"), |spec| {
             let ulimit = |name: &str, soft, hard| Ulimit { name: name.to_owned(), soft, hard };
             spec.ulimits = vec![ulimit("nofile", 77, 99), ulimit("core", 0, 0)];
             spec.oom_score_adjustment = 500;
         });
     assert_eq!(output(&supervisor, request).await.1, "77\n0\n500\n");
     let request =
-        with(board.shell(9, "[ $(ulimit -n) = $(ulimit -Hn) ] && echo maximum"), |spec| {
+        with(node.shell(9, "[ $(ulimit -n) = $(ulimit -Hn) ] && echo maximum"), |spec| {
             spec.ulimits = vec![Ulimit { name: "nofile".to_owned(), soft: -1, hard: -1 }];
         });
     assert_eq!(output(&supervisor, request).await.1, "maximum\n");
-    let request = with(board.shell(4, "grep -o 'shm.*size=[0-9a-z]*' /proc/mounts"), |spec| {
+    let request = with(node.shell(4, "grep -o 'shm.*size=[0-9a-z]*' /proc/mounts"), |spec| {
         spec.shared_memory_bytes = 128 << 20;
     });
     assert!(output(&supervisor, request).await.1.ends_with("size=131072k\n"));
     let sysctl = |name: &str, value: &str| Labels::from([(name.to_owned(), value.to_owned())]);
-    let request = with(board.shell(2, "cat /proc/sys/kernel/msgmax"), |spec| {
+    let request = with(node.shell(2, "cat /proc/sys/kernel/msgmax"), |spec| {
         spec.sysctls = sysctl("kernel.msgmax", "12345");
     });
     assert_eq!(output(&supervisor, request).await.1, "12345\n");
-    let request = with(board.shell(3, ""), |spec| spec.sysctls = sysctl("vm.swappiness", "1"));
+    let request = with(node.shell(3, ""), |spec| spec.sysctls = sysctl("vm.swappiness", "1"));
     let error = supervisor.create(request).await.unwrap_err().to_string();
     assert!(error.starts_with("sysctls.vm.swappiness: applies to the whole node"), "{error}");
 }
 
 #[tokio::test]
 async fn stop_signal_and_grace_period_are_honoured() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let polite = "trap 'echo stopping; exit 5' USR1; echo ready; while true; do usleep 5000; done";
     let stubborn = "trap '' USR1; echo ready; while true; do usleep 5000; done";
     for (number, line, code, grace, at_least) in
         [(1, polite, 5, 20_000, 0), (2, stubborn, 137, 300, 280)]
     {
-        let request = with(board.shell(number, line), |spec| {
+        let request = with(node.shell(number, line), |spec| {
             spec.stop_signal = "SIGUSR1".to_owned();
             spec.stop_grace_period = Some(Duration::from_millis(grace));
         });
         let id = request.id;
         supervisor.create(request).await.unwrap();
         supervisor.start(id).await.unwrap();
-        while crate::board::log(&supervisor, id).await.is_empty() {
+        while crate::test_node::log(&supervisor, id).await.is_empty() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         let begin = std::time::Instant::now();
         supervisor.stop(id, None).await.unwrap();
-        assert_eq!(crate::board::ended(&supervisor, id).await.code, code);
+        assert_eq!(crate::test_node::ended(&supervisor, id).await.code, code);
         let took = begin.elapsed().as_millis();
         assert!((at_least..8_000).contains(&took), "{took} ms");
     }
@@ -284,9 +284,9 @@ async fn stop_signal_and_grace_period_are_honoured() {
 #[tokio::test]
 async fn an_exec_has_user_directory_environment_and_input_of_its_own() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    let board = Board::start();
-    let supervisor = board.connect().await;
-    let request = with(board.shell(1, "sleep 1000"), |spec| {
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let request = with(node.shell(1, "sleep 1000"), |spec| {
         spec.environment = text(&["A=container", "B=container"]);
     });
     let id = request.id;
@@ -313,14 +313,14 @@ async fn an_exec_has_user_directory_environment_and_input_of_its_own() {
     let error = supervisor.exec(id, missing, ExecIo::null().unwrap()).await.unwrap_err().to_string();
     assert!(error.contains("executable file not found in $PATH"), "{error}");
     supervisor.remove(id).await.unwrap();
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 #[tokio::test]
 async fn an_exec_has_its_containers_namespaces_and_restrictions() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
-    let request = with(board.shell(1, "sleep 1000"), |spec| {
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let request = with(node.shell(1, "sleep 1000"), |spec| {
         spec.capabilities_dropped = text(&["CHOWN"]);
         spec.ulimits = vec![Ulimit { name: "nofile".to_owned(), soft: 77, hard: 99 }];
         spec.oom_score_adjustment = 300;
@@ -345,9 +345,9 @@ async fn an_exec_has_its_containers_namespaces_and_restrictions() {
 
 #[tokio::test]
 async fn an_exec_reports_an_invalid_working_directory() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
-    let request = board.shell(1, "sleep 1000");
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let request = node.shell(1, "sleep 1000");
     let id = request.id;
     supervisor.create(request).await.unwrap();
     supervisor.start(id).await.unwrap();
@@ -368,19 +368,19 @@ async fn an_exec_reports_an_invalid_working_directory() {
 
 #[tokio::test]
 async fn a_non_root_user_can_open_dev_stdout_and_dev_stderr() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     // nginx and many other images log to these paths.
     let line = "echo out > /dev/stdout; echo error > /dev/stderr";
     for (number, has_terminal) in [(1, false), (2, true)] {
-        let request = with(board.shell(number, line), |spec| {
+        let request = with(node.shell(number, line), |spec| {
             spec.user = "web".to_owned();
             spec.has_terminal = has_terminal;
         });
         let (_, log) = output(&supervisor, request).await;
         assert_eq!(log.replace('\r', ""), "out\nerror\n");
     }
-    let request = with(board.shell(3, "sleep 1000"), |spec| spec.user = "web".to_owned());
+    let request = with(node.shell(3, "sleep 1000"), |spec| spec.user = "web".to_owned());
     let id = request.id;
     supervisor.create(request).await.unwrap();
     supervisor.start(id).await.unwrap();
@@ -389,10 +389,10 @@ async fn a_non_root_user_can_open_dev_stdout_and_dev_stderr() {
 
 #[tokio::test]
 async fn tmpfs_options_override_the_defaults() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let kind = MountKind::Tmpfs { size_bytes: 0, mode: 0, options: text(&["exec", "uid=7"]) };
-    let request = with(board.shell(1, "grep ' /tmp ' /proc/mounts"), |spec| {
+    let request = with(node.shell(1, "grep ' /tmp ' /proc/mounts"), |spec| {
         spec.mounts = vec![Mount { kind, target: "/tmp".to_owned(), is_read_only: false }];
     });
     let (_, log) = output(&supervisor, request).await;
@@ -403,9 +403,9 @@ async fn tmpfs_options_override_the_defaults() {
 async fn only_a_shared_bind_propagates_mounts_to_the_node() {
     use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
-    let board = Board::start();
-    let supervisor = board.connect().await;
-    let outside = board.rootfs().with_file_name("outside");
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let outside = node.rootfs().with_file_name("outside");
     fs::create_dir(&outside).unwrap();
     mount(Some("tmpfs"), &outside, Some("tmpfs"), MsFlags::empty(), None::<&str>).unwrap();
     let bind = |name: &str, propagation| {
@@ -415,7 +415,7 @@ async fn only_a_shared_bind_propagates_mounts_to_the_node() {
         Mount { kind, target: format!("/{name}"), is_read_only: false }
     };
     let mut request =
-        board.shell(1, "for d in a b; do mount -t tmpfs x /$d/m && touch /$d/m/f; done");
+        node.shell(1, "for d in a b; do mount -t tmpfs x /$d/m && touch /$d/m/f; done");
     request.spec.mounts = vec![bind("a", Propagation::Shared), bind("b", Propagation::Private)];
     request.privileges.is_privileged = true;
     let (_, log) = output(&supervisor, request).await;

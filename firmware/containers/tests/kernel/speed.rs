@@ -3,19 +3,19 @@
 
 use std::{fs, time::Instant};
 
-use crate::board::{Board, children_of};
+use crate::test_node::{TestNode, children_of};
 
 const CONTAINERS: u128 = 50;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fifty_containers_start_quickly_with_little_supervisor_memory() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
-    let (memory_before, children_before) = cost(&board);
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let (memory_before, children_before) = cost(&node);
     let begin = Instant::now();
     let mut starts = Vec::new();
     for number in 0..CONTAINERS {
-        let (supervisor, request) = (supervisor.clone(), board.shell(number, "exec sleep 1000"));
+        let (supervisor, request) = (supervisor.clone(), node.shell(number, "exec sleep 1000"));
         starts.push(tokio::spawn(async move {
             let id = request.id;
             supervisor.create(request).await.unwrap();
@@ -28,7 +28,7 @@ async fn fifty_containers_start_quickly_with_little_supervisor_memory() {
     let took = begin.elapsed();
     // Let the last helper exit.
     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-    let (memory, children) = cost(&board);
+    let (memory, children) = cost(&node);
     println!("{CONTAINERS} containers in {took:?}; the keeper: {memory_before} -> {memory} kB");
     assert!(took.as_secs() < 10, "{took:?}");
     assert_eq!(children, children_before + 50, "only container processes remain");
@@ -36,8 +36,8 @@ async fn fifty_containers_start_quickly_with_little_supervisor_memory() {
 }
 
 /// The supervisor's own memory in kB, and its children.
-fn cost(board: &Board) -> (u64, usize) {
-    let supervisor = board.supervisor.id();
+fn cost(node: &TestNode) -> (u64, usize) {
+    let supervisor = node.supervisor.id();
     let status = fs::read_to_string(format!("/proc/{supervisor}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
     (line.trim().trim_end_matches(" kB").parse().unwrap(), children_of(supervisor).len())

@@ -16,7 +16,7 @@ use nix::{
     unistd::Pid,
 };
 
-use crate::board::{Board, TIMEOUT, children_of, ended, log};
+use crate::test_node::{TestNode, TIMEOUT, children_of, ended, log};
 
 const CONTAINERS: u128 = 120;
 const LINES: u128 = 100;
@@ -24,17 +24,17 @@ const KILLS: u32 = 50;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_daemon_killed_fifty_times_loses_no_container_line_or_exit_code() {
-    let board = Board::start_as_daemon(CONTAINERS, LINES);
-    let supervisor = board.connect().await;
+    let node = TestNode::start_as_daemon(CONTAINERS, LINES);
+    let supervisor = node.connect().await;
     let mut random = Random::seeded();
     let mut followers = BTreeMap::new();
     for _ in 0..KILLS {
         follow_new(&supervisor, &mut followers);
         tokio::time::sleep(Duration::from_millis(random.below(150))).await;
-        wait_for_daemon(&board).await;
+        wait_for_daemon(&node).await;
         tokio::time::sleep(Duration::from_micros(random.below(60_000))).await;
         // The previously killed daemon may still be listed briefly.
-        while kill(wait_for_daemon(&board).await, Signal::SIGKILL).is_err() {}
+        while kill(wait_for_daemon(&node).await, Signal::SIGKILL).is_err() {}
     }
     for number in 1..=CONTAINERS {
         let id = ContainerId::from_random(number);
@@ -47,18 +47,18 @@ async fn a_daemon_killed_fifty_times_loses_no_container_line_or_exit_code() {
         assert_eq!(followed, expected, "the followed log");
     }
     // Stop the daemon, which may still be restarting and would recreate the containers.
-    kill(wait_for_daemon(&board).await, Signal::SIGSTOP).unwrap();
+    kill(wait_for_daemon(&node).await, Signal::SIGSTOP).unwrap();
     for number in 1..=CONTAINERS {
         supervisor.remove(ContainerId::from_random(number)).await.unwrap();
     }
-    let left = board.leftovers();
+    let left = node.leftovers();
     assert!(left.iter().all(|left| left.contains("daemon")), "{left:?}");
 }
 
 #[tokio::test]
 async fn a_hung_daemon_is_replaced_and_its_containers_keep_running() {
-    let board = Board::start_as_watched_daemon(8);
-    let supervisor = board.connect().await;
+    let node = TestNode::start_as_watched_daemon(8);
+    let supervisor = node.connect().await;
     let id = ContainerId::from_random(1);
     let is_running = |status: &ContainerStatus| {
         status.id == id && matches!(status.state, ContainerState::Running { .. })
@@ -69,26 +69,26 @@ async fn a_hung_daemon_is_replaced_and_its_containers_keep_running() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let before = supervisor.list();
-    let hung = wait_for_daemon(&board).await;
+    let hung = wait_for_daemon(&node).await;
     kill(hung, Signal::SIGSTOP).unwrap();
-    while wait_for_daemon(&board).await == hung {
+    while wait_for_daemon(&node).await == hung {
         assert!(begin.elapsed() < TIMEOUT, "the hung daemon was not replaced");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert_eq!(supervisor.list(), before, "the container is unaffected");
-    kill(wait_for_daemon(&board).await, Signal::SIGSTOP).unwrap();
+    kill(wait_for_daemon(&node).await, Signal::SIGSTOP).unwrap();
     supervisor.remove(id).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_task_is_killed_when_its_lease_expires() {
-    let board = Board::start();
-    let supervisor = board.connect().await;
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
     let (leased, other) = (TaskId::from_random(1), TaskId::from_random(2));
     for task in [leased, other] {
         let id = ContainerId::from(task);
         // It ignores SIGTERM.
-        let request = board.shell(3, "trap '' TERM; while :; do sleep 0.02; done");
+        let request = node.shell(3, "trap '' TERM; while :; do sleep 0.02; done");
         supervisor.create(ContainerRequest { id, owner: Owner::Task(task), ..request }).await.unwrap();
         supervisor.start(id).await.unwrap();
     }
@@ -131,10 +131,10 @@ fn follow_new(
     }
 }
 
-async fn wait_for_daemon(board: &Board) -> Pid {
+async fn wait_for_daemon(node: &TestNode) -> Pid {
     let begin = Instant::now();
     loop {
-        for child in children_of(board.supervisor.id()) {
+        for child in children_of(node.supervisor.id()) {
             let line = fs::read_to_string(format!("/proc/{child}/cmdline")).unwrap_or_default();
             if line.split('\0').nth(1) == Some("daemon") {
                 return Pid::from_raw(child.try_into().unwrap());
@@ -147,22 +147,22 @@ async fn wait_for_daemon(board: &Board) -> Pid {
 
 #[tokio::test]
 async fn a_new_supervisor_cleans_up_after_a_killed_one() {
-    let mut board = Board::start();
-    let supervisor = board.connect().await;
+    let mut node = TestNode::start();
+    let supervisor = node.connect().await;
     for (number, line) in [(1, "sleep 1000 & sleep 1000"), (2, "echo done; exit 7")] {
-        let request = board.shell(number, line);
+        let request = node.shell(number, line);
         let id = request.id;
         supervisor.create(request).await.unwrap();
         supervisor.start(id).await.unwrap();
     }
-    let created = board.shell(3, "true");
+    let created = node.shell(3, "true");
     supervisor.create(created).await.unwrap();
     ended(&supervisor, ContainerId::from_random(2)).await;
-    mount_rootfs(&board.layout.images().join("containers/one"));
-    board.signal_supervisor(Signal::SIGKILL);
-    board.supervisor.wait().unwrap();
-    board.restart();
-    let supervisor = board.connect().await;
+    mount_rootfs(&node.layout.images().join("containers/one"));
+    node.signal_supervisor(Signal::SIGKILL);
+    node.supervisor.wait().unwrap();
+    node.restart();
+    let supervisor = node.connect().await;
     let codes: Vec<i32> = supervisor
         .list()
         .iter()
@@ -176,32 +176,32 @@ async fn a_new_supervisor_cleans_up_after_a_killed_one() {
     for number in [1, 2] {
         supervisor.remove(ContainerId::from_random(number)).await.unwrap();
     }
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 #[tokio::test]
 async fn an_administrators_mount_below_the_data_directory_is_kept() {
-    let mut board = Board::start();
-    drop(board.connect().await);
-    let volumes = board.layout.volumes();
+    let mut node = TestNode::start();
+    drop(node.connect().await);
+    let volumes = node.layout.volumes();
     fs::create_dir_all(&volumes).unwrap();
     mount("tmpfs", &volumes, None);
     fs::write(volumes.join("precious"), "").unwrap();
     // The administrator's overlay mounts must be kept too.
-    let own = board.layout.data_dir().join("own");
+    let own = node.layout.data_dir().join("own");
     mount_rootfs(&own);
-    board.signal_supervisor(Signal::SIGKILL);
-    board.supervisor.wait().unwrap();
-    board.restart();
-    drop(board.connect().await);
+    node.signal_supervisor(Signal::SIGKILL);
+    node.supervisor.wait().unwrap();
+    node.restart();
+    drop(node.connect().await);
     assert!(volumes.join("precious").exists(), "after supervisor startup");
-    board.signal_supervisor(Signal::SIGTERM);
-    assert!(board.supervisor.wait().unwrap().success());
+    node.signal_supervisor(Signal::SIGTERM);
+    assert!(node.supervisor.wait().unwrap().success());
     assert!(volumes.join("precious").exists(), "after supervisor shutdown");
     for mount in [volumes, own.join("rootfs")] {
         nix::mount::umount(&mount).unwrap();
     }
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 /// Mounts a root file system as the image store does.
@@ -223,42 +223,42 @@ fn mount(kind: &str, target: &Path, options: Option<&str>) {
 
 #[tokio::test]
 async fn a_graceful_shutdown_sends_containers_their_stop_signal() {
-    let mut board = Board::start();
-    let supervisor = board.connect().await;
-    let proof = board.rootfs().join("tmp/stopped");
+    let mut node = TestNode::start();
+    let supervisor = node.connect().await;
+    let proof = node.rootfs().join("tmp/stopped");
     let line = "trap 'echo bye > /tmp/stopped; exit 0' TERM; while true; do usleep 10000; done";
     for (number, line) in [(1, line), (2, "trap '' TERM; while true; do sleep 1; done")] {
-        let request = board.shell(number, line);
+        let request = node.shell(number, line);
         let id = request.id;
         supervisor.create(request).await.unwrap();
         supervisor.start(id).await.unwrap();
     }
     tokio::time::sleep(Duration::from_millis(100)).await;
     let begin = Instant::now();
-    board.signal_supervisor(Signal::SIGTERM);
-    assert!(board.supervisor.wait().unwrap().success());
+    node.signal_supervisor(Signal::SIGTERM);
+    assert!(node.supervisor.wait().unwrap().success());
     assert_eq!(fs::read_to_string(proof).unwrap(), "bye\n");
     let took = begin.elapsed();
     assert!((900..10_000).contains(&took.as_millis()), "the grace period is 1 s, not {took:?}");
-    board.assert_clean().await;
-    assert!(!board.layout.socket().exists());
+    node.assert_clean().await;
+    assert!(!node.layout.socket().exists());
 }
 
 #[tokio::test]
 async fn a_daemon_requests_shutdown_with_its_exit_code() {
-    let mut board = Board::start_with(&["refuse"]);
-    assert_eq!(board.supervisor.wait().unwrap().code(), Some(78));
-    let mut board = Board::start_with(&["end"]);
-    assert_eq!(board.supervisor.wait().unwrap().code(), Some(0));
+    let mut node = TestNode::start_with(&["refuse"]);
+    assert_eq!(node.supervisor.wait().unwrap().code(), Some(78));
+    let mut node = TestNode::start_with(&["end"]);
+    assert_eq!(node.supervisor.wait().unwrap().code(), Some(0));
 }
 
 #[tokio::test]
 async fn a_second_supervisor_is_refused() {
-    let board = Board::start();
-    drop(board.connect().await);
-    let mut second = board.spawn_again();
+    let node = TestNode::start();
+    drop(node.connect().await);
+    let mut second = node.spawn_again();
     assert_eq!(second.wait().unwrap().code(), Some(1));
-    drop(board.connect().await);
+    drop(node.connect().await);
 }
 
 /// A small PRNG. The seed is printed so that a failure can be reproduced.

@@ -9,15 +9,15 @@ use nix::{
     unistd::Pid,
 };
 
-use crate::board::{Board, children_of, ended, exec, log};
+use crate::test_node::{TestNode, children_of, ended, exec, log};
 
 #[tokio::test]
 async fn a_node_with_the_unified_hierarchy_runs_containers() {
     let line = "cat /proc/self/cgroup; ls /sys/fs/cgroup; touch /sys/fs/cgroup/x; \
         mknod /tmp/kmsg c 1 11 && echo made; head -c1 /tmp/kmsg; head -c4 /dev/zero | wc -c; exit 3";
     let before = "mount -t cgroup2 none /sys/fs/cgroup;";
-    let mut board = Board::start_within("-m", before, line);
-    let supervisor = board.connect().await;
+    let mut node = TestNode::start_within("-m", before, line);
+    let supervisor = node.connect().await;
     let id = ContainerId::from_random(1);
     assert_eq!(ended(&supervisor, id).await.code, 3);
     let text = log(&supervisor, id).await;
@@ -31,21 +31,21 @@ async fn a_node_with_the_unified_hierarchy_runs_containers() {
     ] {
         assert!(text.contains(line), "{line} in {text}");
     }
-    board.signal_supervisor(Signal::SIGTERM);
-    assert!(board.supervisor.wait().unwrap().success());
+    node.signal_supervisor(Signal::SIGTERM);
+    assert!(node.supervisor.wait().unwrap().success());
     // On a hybrid host the unified hierarchy is mounted in a subdirectory.
-    let cgroup = board.layout.cgroup().strip_prefix("/").unwrap().to_owned();
+    let cgroup = node.layout.cgroup().strip_prefix("/").unwrap().to_owned();
     for root in ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"] {
         assert!(!Path::new(root).join(&cgroup).exists(), "{root}");
     }
-    board.assert_clean().await;
+    node.assert_clean().await;
 }
 
 #[tokio::test]
 async fn an_exec_is_in_its_containers_unified_cgroup() {
     let before = "mount -t cgroup2 none /sys/fs/cgroup;";
-    let mut board = Board::start_within("-m", before, "sleep 1000");
-    let supervisor = board.connect().await;
+    let mut node = TestNode::start_within("-m", before, "sleep 1000");
+    let supervisor = node.connect().await;
     let id = ContainerId::from_random(1);
     let is_running =
         || supervisor.list().iter().any(|it| matches!(it.state, ContainerState::Running { .. }));
@@ -57,18 +57,18 @@ async fn an_exec_is_in_its_containers_unified_cgroup() {
     assert!(text.contains("0::/\n1\n"), "in the cgroup of PID 1: {text}");
     // `sleep` is PID 1, which ignores signals that it does not handle.
     supervisor.signal(id, 9).await.unwrap();
-    board.signal_supervisor(Signal::SIGTERM);
-    assert!(board.supervisor.wait().unwrap().success());
-    board.assert_clean().await;
+    node.signal_supervisor(Signal::SIGTERM);
+    assert!(node.supervisor.wait().unwrap().success());
+    node.assert_clean().await;
 }
 
 #[tokio::test]
 async fn a_supervisor_running_as_pid_1_reaps_everything() {
     let line = "sleep 1000 & (sleep 0.01 &) ; echo ready; sleep 1000";
-    let mut board = Board::start_within("-pfm --mount-proc", "", line);
-    let supervisor = board.connect().await;
+    let mut node = TestNode::start_within("-pfm --mount-proc", "", line);
+    let supervisor = node.connect().await;
     let id = ContainerId::from_random(1);
-    let supervisor_pid = children_of(board.supervisor.id())[0];
+    let supervisor_pid = children_of(node.supervisor.id())[0];
     let status = fs::read_to_string(format!("/proc/{supervisor_pid}/status")).unwrap();
     let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:")).unwrap();
     assert_eq!(numbers.split_whitespace().last(), Some("1"));
@@ -89,8 +89,8 @@ async fn a_supervisor_running_as_pid_1_reaps_everything() {
     // SIGTERM.
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     let _ = kill(supervisor_pid, Signal::SIGTERM);
-    assert!(board.supervisor.wait().unwrap().success());
-    board.assert_clean().await;
+    assert!(node.supervisor.wait().unwrap().success());
+    node.assert_clean().await;
 }
 
 async fn log_or_nothing(supervisor: &bramble_containers::Supervisor, id: ContainerId) -> String {

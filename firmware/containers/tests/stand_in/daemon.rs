@@ -72,7 +72,7 @@ pub(super) fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
 fn request(id: ContainerId, rootfs: PathBuf, line: String) -> ContainerRequest {
     ContainerRequest {
         id,
-        owner: Owner::Board,
+        owner: Owner::Standalone,
         spec: ContainerSpec {
             arguments: vec!["/bin/sh".to_owned(), "-c".to_owned(), line],
             ..ContainerSpec::default()
@@ -81,7 +81,7 @@ fn request(id: ContainerId, rootfs: PathBuf, line: String) -> ContainerRequest {
         resources: ResourceLimits::default(),
         log_driver: None,
         rootfs,
-        network: NetworkMode::Board,
+        network: NetworkMode::Host,
         log: None,
         share: Share::default(),
         privileges: Privileges::default(),

@@ -109,7 +109,7 @@ fn schedule(volume: &ListedVolume, labels: &Labels) -> Option<BackupSchedule> {
 
 /// The rules of each member, by node ID.
 async fn rules(control: &Control) -> Result<BTreeMap<String, ServiceRules>, ControlError> {
-    let nodes: BTreeSet<NodeId> = control.node.network_map().boards.keys().copied().collect();
+    let nodes: BTreeSet<NodeId> = control.node.network_map().nodes.keys().copied().collect();
     let of_node = |node: NodeId| async move {
         let local = async { Ok(service_rules(&control.cluster.state(), node)) };
         let rules = leader::run(control, Call::get(format!("/bramble/backups?of={node}")), local);

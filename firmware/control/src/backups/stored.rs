@@ -69,7 +69,7 @@ pub(super) async fn search(
 pub(super) fn is_at(control: &Control, node: NodeId, place: &str, target: &BackupTarget) -> bool {
     let (map, id) = (control.node.network_map(), node.to_string());
     let own = (node == control.cluster.node).then(|| control.node.facts().description.hostname);
-    let names = map.boards.get(&node).into_iter().flat_map(|it| it.names()).map(Some);
+    let names = map.nodes.get(&node).into_iter().flat_map(|it| it.names()).map(Some);
     let mut names = names.chain([None, Some(&*id), own.as_deref()]);
     location(place).is_ok_and(|at| names.any(|name| at.on_node(name) == *target))
 }
@@ -162,7 +162,7 @@ async fn of_node(
     });
     listed.await.ok().flatten().unwrap_or_else(|| {
         let map = control.node.network_map();
-        let name = map.boards.get(&node).map_or_else(|| node.to_string(), |it| it.hostname.clone());
+        let name = map.nodes.get(&node).map_or_else(|| node.to_string(), |it| it.hostname.clone());
         let warnings = vec![format!("node {name} did not list its backups")];
         BackupList { warnings, ..BackupList::default() }
     })

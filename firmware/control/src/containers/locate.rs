@@ -47,7 +47,7 @@ pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, Con
         [] => Ok(None),
         [node] => Ok(Some(*node)),
         several => {
-            let hostname = |node| map.boards.get(node).map(|it| it.hostname.as_str());
+            let hostname = |node| map.nodes.get(node).map(|it| it.hostname.as_str());
             let names: Vec<&str> = several.iter().filter_map(hostname).collect();
             let message = format!(
                 "container name {name} is ambiguous: it exists on nodes {}; connect to one of \
@@ -71,7 +71,7 @@ fn of_task(map: &NetworkMap, name: &str) -> Option<NodeId> {
             service: task.service,
             service_name: map.services.get(&task.service).map_or("", String::as_str),
             slot: task.slot,
-            hostname: map.boards.get(&task.node).map(|node| node.hostname.as_str()),
+            hostname: map.nodes.get(&task.node).map(|node| node.hostname.as_str()),
         };
         lookup::begins(id, name) || task_name.matches(name)
     });

@@ -199,7 +199,7 @@ fn with_container_name(control: &Control, name: &str) -> Option<LocalContainer> 
 /// The running container that a task name matches, or else the one that exited last.
 fn latest_of_task(control: &Control, name: &str) -> Option<LocalContainer> {
     let map = control.node.network_map();
-    let hostname = map.boards.get(&control.cluster.node).map(|node| node.hostname.as_str());
+    let hostname = map.nodes.get(&control.cluster.node).map(|node| node.hostname.as_str());
     let is_named = |container: &LocalContainer| {
         container.task.as_ref().is_some_and(|task| {
             let (id, service, slot) = (task.id, task.service, task.slot);

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use bramble_build::FindImage;
 use bramble_cluster::{Digest, ImageName, NodeId, Peer, Timestamp, chain};
 use bramble_images::{
-    BlobSource, BoardSource, Credentials, FetchError, Progress, PullError, Pulled,
+    BlobSource, PeerSource, Credentials, FetchError, Progress, PullError, Pulled,
 };
 
 use super::{
@@ -120,11 +120,11 @@ fn sources(control: &Control, holders: &[NodeId]) -> Vec<Box<dyn BlobSource>> {
     let map = control.node.network_map();
     let others = holders.iter().filter(|holder| **holder != control.cluster.node);
     let source = |holder: &NodeId| {
-        let node = map.boards.get(holder);
+        let node = map.nodes.get(holder);
         let addresses = node.map(|node| node.addresses.clone()).unwrap_or_default();
         let name = node.map_or_else(|| holder.to_string(), |node| node.hostname.clone());
         let (dial, peer) = (Arc::clone(&control.cluster.blobs), Peer { id: *holder, addresses });
-        let source = BoardSource::new(name, move || dial(peer.clone()));
+        let source = PeerSource::new(name, move || dial(peer.clone()));
         Box::new(source) as Box<dyn BlobSource>
     };
     others.map(source).collect()

@@ -123,7 +123,7 @@ impl Job {
         let part = self.work.parts.get(self.part);
         let part = part.ok_or_else(|| ControlError::BadRequest("invalid job".to_owned()))?;
         // The paths of bind mounts depend on the map.
-        if !control.node.network_map().boards.contains_key(&control.cluster.node) {
+        if !control.node.network_map().nodes.contains_key(&control.cluster.node) {
             return Err(ControlError::Unavailable("the node is starting".to_owned()));
         }
         let mut output = JobOutput::default();

@@ -193,15 +193,15 @@ fn port_warnings(spec: &ServiceSpec) -> Vec<String> {
         ContainerNetwork::Nothing => {
             Some(format!("port {target} is unreachable: the service has no network"))
         }
-        ContainerNetwork::Board if *published == 0 => Some(format!(
+        ContainerNetwork::Host if *published == 0 => Some(format!(
             "port {target} is not assigned a published port: the service uses the host network \
              and listens on {target} directly"
         )),
-        ContainerNetwork::Board if published != target => Some(format!(
+        ContainerNetwork::Host if published != target => Some(format!(
             "port {published} is not mapped to {target}: the service uses the host network, so \
              connect to the port it listens on"
         )),
-        ContainerNetwork::Board => (*mode == PublishMode::Ingress).then(|| {
+        ContainerNetwork::Host => (*mode == PublishMode::Ingress).then(|| {
             format!("port {published} is reachable only on nodes that run a task of the service")
         }),
     };

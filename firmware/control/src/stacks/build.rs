@@ -40,7 +40,7 @@ impl Context {
         };
         request.network = match build.network.as_str() {
             "none" => RunNetwork::Nothing,
-            "host" => RunNetwork::Board,
+            "host" => RunNetwork::Host,
             _ => request.network,
         };
         let hosts = build.extra_hosts.iter().filter_map(|host| host.split_once(':'));

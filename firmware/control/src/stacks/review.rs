@@ -102,7 +102,7 @@ fn check_sidecar(state: &ClusterState, spec: &ServiceSpec) -> Result<Option<Stri
     match state.network_owner(&spec.task).map(|owner| &owner.spec) {
         None if name.is_empty() => Ok(None),
         None => Ok(Some(format!("it stays pending until a service has the container name {name}"))),
-        Some(owner) if owner.task.network() == ContainerNetwork::Board => {
+        Some(owner) if owner.task.network() == ContainerNetwork::Host => {
             Err(format!("{name} has the host network: use `network_mode: host`"))
         }
         Some(owner) => match owner.mode {

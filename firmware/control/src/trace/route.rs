@@ -119,7 +119,7 @@ impl Route {
         Self {
             stop: None,
             service: spec.name.clone(),
-            has_host_network: spec.task.network() == ContainerNetwork::Board,
+            has_host_network: spec.task.network() == ContainerNetwork::Host,
             ports,
             names: names.collect(),
             tasks: backends(state, service),

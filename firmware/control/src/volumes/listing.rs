@@ -85,12 +85,12 @@ async fn add_replication(control: &Control, volumes: &mut [ListedVolume]) {
 /// A volume as the catalog has it.
 pub(crate) fn recorded(map: &NetworkMap, volume: &bramble_cluster::Volume) -> ListedVolume {
     let replication = volume.replication.as_ref();
-    let is_ready = |node: NodeId| map.boards.get(&node).is_some_and(|it| it.is_ready);
+    let is_ready = |node: NodeId| map.nodes.get(&node).is_some_and(|it| it.is_ready);
     let has_failed = |node: NodeId| {
         replication.and_then(|it| it.copies.get(&node)).is_some_and(|it| it.failure.is_some())
     };
     let nominee = replication.and_then(|it| it.nominee);
-    let status = match map.boards.get(&volume.node) {
+    let status = match map.nodes.get(&volume.node) {
         _ if volume.is_superseded => "superseded",
         _ if nominee.is_some_and(|node| is_ready(node) && !has_failed(node)) => "moving",
         None => "lost",

@@ -126,7 +126,7 @@ impl DashboardCertificate {
     async fn adopt(control: &Control, view: &View, own: Stored) -> Option<Stored> {
         // The other nodes are known only from the network map.
         let map = control.node.network_map();
-        let node = map.boards.get(&view.leader)?;
+        let node = map.nodes.get(&view.leader)?;
         let others = peer::query_all::<Option<Stored>>(control, PATH).await;
         view.choose(own, others.into_iter().filter_map(|it| it.1).collect(), &node.hostname)
     }

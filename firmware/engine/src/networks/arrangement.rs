@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 use bramble_cluster::{
     Attachment, ContainerId, MappedNetwork, Network, NetworkId, NetworkMap, NodeId,
 };
-use bramble_network::{BoardNetwork, BoardPort, LinkedContainer};
+use bramble_network::{NodeNetwork, NodePort, LinkedContainer};
 
 use super::{
     BRIDGE, JoinError,
@@ -40,7 +40,7 @@ impl Joining {
 }
 
 /// The node's networks and existing allocations.
-pub(super) struct Board<'a> {
+pub(super) struct NodeNetworks<'a> {
     pub(super) node: NodeId,
     pub(super) map: &'a NetworkMap,
     pub(super) networks: &'a BTreeMap<NetworkId, Network>,
@@ -73,7 +73,7 @@ impl Found<'_> {
     }
 }
 
-impl Board<'_> {
+impl NodeNetworks<'_> {
     /// Allocates a container's endpoints, keeping those from `before` that are still requested.
     pub(super) fn arrange(
         &self,
@@ -154,7 +154,7 @@ impl Board<'_> {
         container: &Joining,
         linked: &LinkedContainer,
         before: Option<&LinkedContainer>,
-    ) -> Result<Vec<BoardPort>, JoinError> {
+    ) -> Result<Vec<NodePort>, JoinError> {
         let mut ips = Vec::new();
         for is_ipv4 in [true, false] {
             let mut places = linked.places.iter();
@@ -165,7 +165,7 @@ impl Board<'_> {
         if !had.is_empty() {
             let kept = had.iter().filter_map(|port| {
                 let ip = ips.iter().find(|ip| ip.is_ipv4() == port.ip.is_ipv4())?;
-                Some(BoardPort { target: (*ip, port.target.1), ..*port })
+                Some(NodePort { target: (*ip, port.target.1), ..*port })
             });
             return Ok(kept.collect());
         }
@@ -178,8 +178,8 @@ impl Board<'_> {
 }
 
 /// Describes a network as seen by an attached container.
-fn described(network: &Network, container: &Joining, place: &WantedPlace) -> BoardNetwork {
-    BoardNetwork {
+fn described(network: &Network, container: &Joining, place: &WantedPlace) -> NodeNetwork {
+    NodeNetwork {
         name: network.spec.name.clone(),
         gateways: network.subnets.iter().filter_map(|subnet| network.gateway(*subnet)).collect(),
         names: container.names_on(place),

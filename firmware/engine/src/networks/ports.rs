@@ -6,7 +6,7 @@ use std::{
 };
 
 use bramble_cluster::{DASHBOARD_PORT, NetworkMap, NodeId, PortProtocol, PublishMode};
-use bramble_network::BoardPort;
+use bramble_network::NodePort;
 
 use super::request::WantedPort;
 
@@ -49,16 +49,16 @@ pub(super) struct TakenPorts(BTreeSet<(PortProtocol, u16, IpAddr)>);
 impl TakenPorts {
     /// Collects the ports that other containers and services publish on this node.
     pub(super) fn new(
-        containers: impl Iterator<Item = BoardPort>,
+        containers: impl Iterator<Item = NodePort>,
         map: &NetworkMap,
-        board: NodeId,
+        node: NodeId,
     ) -> Self {
         let mut taken: BTreeSet<_> =
             containers.map(|port| (port.protocol, port.port, port.ip)).collect();
         // The ingress proxy yields its ports to containers.
         let proxy = map.ingress.as_ref().and_then(|ingress| ingress.proxy);
         for (id, endpoint) in map.endpoints.iter().filter(|(id, _)| Some(**id) != proxy) {
-            let has_task = || map.tasks.values().any(|it| it.service == *id && it.node == board);
+            let has_task = || map.tasks.values().any(|it| it.service == *id && it.node == node);
             for port in endpoint.ports.iter().filter(|port| port.published != 0) {
                 if port.mode == PublishMode::Ingress || has_task() {
                     let all = port.host_ips.is_empty().then_some(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
@@ -91,7 +91,7 @@ impl TakenPorts {
         wanted: &[WantedPort],
         ips: &[IpAddr],
         listens: impl Fn(PortProtocol, IpAddr, u16) -> bool,
-    ) -> Result<Vec<BoardPort>, PortError> {
+    ) -> Result<Vec<NodePort>, PortError> {
         let mut taken = Vec::new();
         for want in wanted {
             let all = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
@@ -123,7 +123,7 @@ impl TakenPorts {
             for (at, ip) in places {
                 self.0.insert((want.protocol, port, at));
                 let target = (ip, want.target);
-                taken.push(BoardPort { protocol: want.protocol, ip: at, port, target });
+                taken.push(NodePort { protocol: want.protocol, ip: at, port, target });
             }
         }
         Ok(taken)

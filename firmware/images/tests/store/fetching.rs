@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
 use crate::{
     archives::{Tar, descriptor, gzip, hex_of, image, image_for, oci, oci_of, plain},
-    boards::{board, named, serve},
+    nodes::{node, named, serve},
     scene::Scene,
 };
 
@@ -51,7 +51,7 @@ async fn fetch_with_cuts(
     image: Digest,
     cuts: &[u64],
 ) -> (Result<StoredImage, FetchError>, u64, usize) {
-    let (source, traffic) = board(from, cuts);
+    let (source, traffic) = node(from, cuts);
     let result = to.fetch(image, names(), vec![source], |_| {}).await;
     (result, traffic.bytes(), traffic.streams())
 }
@@ -63,7 +63,7 @@ async fn a_fetch_reports_progress_and_names_the_image() {
     let told = Arc::new(Mutex::new(Vec::new()));
     let tell = Arc::clone(&told);
     let progress = move |progress| tell.lock().unwrap().push(progress);
-    let sources = vec![board(&from.store, &[]).0];
+    let sources = vec![node(&from.store, &[]).0];
     let fetched = to.store.fetch(image.digest, names(), sources, progress).await.unwrap();
     assert_eq!(fetched.blobs, image.blobs);
     assert_eq!(fetched.names, image.names);

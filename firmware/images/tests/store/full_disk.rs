@@ -13,7 +13,7 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use crate::{
     archives::{Tar, gzip, image, oci, plain},
-    boards::board,
+    nodes::node,
     scene::{Scene, open},
 };
 
@@ -113,7 +113,7 @@ async fn a_services_rollback_image_is_not_evicted() {
     let reserve_bytes = disk.free() - 4_500_000;
     let store = open(disk.path(), Limits { reserve_bytes, ..Limits::default() });
     let fetch = async |digest| {
-        store.fetch(digest, BTreeSet::new(), vec![board(&from.store, &[]).0], |_| {}).await
+        store.fetch(digest, BTreeSet::new(), vec![node(&from.store, &[]).0], |_| {}).await
     };
     for digest in [before, other] {
         fetch(digest).await.unwrap();

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod archives;
 #[cfg(test)]
-mod boards;
+mod nodes;
 #[cfg(test)]
 mod fetching;
 #[cfg(test)]

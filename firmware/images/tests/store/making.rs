@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::{
     archives::{Tar, gzip, image, oci},
-    boards::board,
+    nodes::node,
     scene::{Scene, fingerprint},
 };
 
@@ -67,7 +67,7 @@ fn step(text: &str) -> Change {
 /// Fetches an image into another store and returns its files there.
 async fn elsewhere(store: &ImageStore, image: &StoredImage) -> crate::scene::Fingerprint {
     let other = Scene::new();
-    let holders = vec![board(store, &[]).0];
+    let holders = vec![node(store, &[]).0];
     other.store.fetch(image.digest, BTreeSet::new(), holders, |_| {}).await.unwrap();
     let rootfs = other.store.mount("there", image.digest).await.unwrap();
     below(&rootfs)

@@ -6,7 +6,7 @@ use bramble_cluster::Digest;
 use bramble_images::{BlobSource, SourceError, StoredImage, Wanted};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture};
 
-use crate::{boards::board, fetching::holder, registry::Registry, scene::Scene};
+use crate::{nodes::node, fetching::holder, registry::Registry, scene::Scene};
 
 /// Creates a source for a stored image. Its nth transfer is interrupted after `cuts[n]` bytes.
 type MakeSource =
@@ -14,7 +14,7 @@ type MakeSource =
 
 #[tokio::test]
 async fn a_node_is_a_source() {
-    check(&|scene, _, cuts| async move { board(&scene.store, cuts).0 }.boxed()).await;
+    check(&|scene, _, cuts| async move { node(&scene.store, cuts).0 }.boxed()).await;
 }
 
 #[tokio::test]

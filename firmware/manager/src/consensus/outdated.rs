@@ -19,15 +19,15 @@ pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<u
         if let Some(node) =
             state.node_without(Feature::Volumes).filter(|_| has_volume_template(command))
         {
-            let (board, unknown) = (node.description.hostname.clone(), "templates in volume names");
-            return Some((place, Rejection::Outdated { board, unknown: unknown.to_owned() }));
+            let (hostname, unknown) = (node.description.hostname.clone(), "templates in volume names");
+            return Some((place, Rejection::Outdated { board: hostname, unknown: unknown.to_owned() }));
         }
         if let Command::CreateService { spec, .. } | Command::UpdateService { spec, .. } = command
             && let Some(unknown) = validate::newer_value(spec)
             && let Some(node) = state.node_without(Feature::Stacks)
         {
-            let board = node.description.hostname.clone();
-            return Some((place, Rejection::Outdated { board, unknown: unknown.to_owned() }));
+            let hostname = node.description.hostname.clone();
+            return Some((place, Rejection::Outdated { board: hostname, unknown: unknown.to_owned() }));
         }
         let used = format::used(command);
         let refusal = others.iter().find_map(|node| {
@@ -41,12 +41,12 @@ pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<u
 
 /// The rejection when the leader `node` cannot decode commands from newer firmware.
 pub(crate) fn refusal(state: &ClusterState, node: NodeId, error: &FormatError) -> Rejection {
-    let board = state.node(node).map(|node| node.description.hostname.clone());
+    let hostname = state.node(node).map(|node| node.description.hostname.clone());
     let unknown = match error {
         FormatError::Newer(what) => what.clone(),
         FormatError::Malformed(_) => error.to_string(),
     };
-    Rejection::Outdated { board: board.unwrap_or_else(|| node.to_string()), unknown }
+    Rejection::Outdated { board: hostname.unwrap_or_else(|| node.to_string()), unknown }
 }
 
 /// Format 2 can decode such a command but rejects it, so its state would diverge.

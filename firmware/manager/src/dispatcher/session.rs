@@ -160,8 +160,8 @@ async fn admit(
 }
 
 /// A feature of the state that the node's firmware lacks. Such a node gets no partial state.
-fn unknown_to(state: &ClusterState, board: &NodeDescription) -> Option<Unknown> {
-    let capabilities = &board.capabilities;
+fn unknown_to(state: &ClusterState, node: &NodeDescription) -> Option<Unknown> {
+    let capabilities = &node.capabilities;
     if capabilities.is_empty() || capabilities == SchemaCapabilities::own() {
         return None;
     }

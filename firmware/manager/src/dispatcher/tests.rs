@@ -22,7 +22,7 @@ use crate::{
 const SOON: Duration = Duration::from_secs(5);
 
 /// The leader's dispatcher and planning loop.
-struct Board {
+struct Fixture {
     cluster: InMemoryConsensus,
     contacts: Contacts,
     callers: mpsc::Sender<Caller<DuplexStream>>,
@@ -30,7 +30,7 @@ struct Board {
     running: Vec<JoinHandle<()>>,
 }
 
-impl Drop for Board {
+impl Drop for Fixture {
     fn drop(&mut self) {
         self.running.iter().for_each(JoinHandle::abort);
     }
@@ -44,7 +44,7 @@ struct Node {
     told: Assignment,
 }
 
-fn board(nodes: u128) -> Board {
+fn start_leader(nodes: u128) -> Fixture {
     let cluster = InMemoryConsensus::new(nodes);
     let contacts = Contacts::new();
     let directions: Directions = Arc::new(|| {
@@ -59,10 +59,10 @@ fn board(nodes: u128) -> Board {
         tokio::spawn(async { match dispatcher.run(remote_receiver, local_receiver).await {} }),
         tokio::spawn(async { match leader.run().await {} }),
     ];
-    Board { cluster, contacts, callers, _remote, running }
+    Fixture { cluster, contacts, callers, _remote, running }
 }
 
-impl Board {
+impl Fixture {
     async fn call(&self, number: u128, instance: u128, description: NodeDescription) -> Node {
         let (near, far) = tokio::io::duplex(256 * 1024);
         let caller = Caller { node: id(number), stream: far };
@@ -160,41 +160,41 @@ fn task_states(cluster: &InMemoryConsensus) -> Vec<TaskState> {
 
 #[tokio::test]
 async fn a_service_becomes_an_assignment_and_reports_become_its_state() {
-    let board = board(1);
-    let mut node = board.session(1).await;
-    board.cluster.apply(vec![service(1, 3)]);
+    let fixture = start_leader(1);
+    let mut node = fixture.session(1).await;
+    fixture.cluster.apply(vec![service(1, 3)]);
     let ids = node.tasks(3).await;
     node.send(NodeMessage::Reports { sequence: 4, reports: reports(&ids, TaskState::Running) })
         .await;
     assert_eq!(node.taken().await, 4);
-    assert_eq!(task_states(&board.cluster), [TaskState::Running; 3]);
+    assert_eq!(task_states(&fixture.cluster), [TaskState::Running; 3]);
 }
 
 #[tokio::test]
 async fn a_duplicate_report_is_idempotent() {
-    let board = board(1);
-    let mut node = board.session(1).await;
-    board.cluster.apply(vec![service(1, 1)]);
+    let fixture = start_leader(1);
+    let mut node = fixture.session(1).await;
+    fixture.cluster.apply(vec![service(1, 1)]);
     let ids = node.tasks(1).await;
     for sequence in [1, 2] {
         let reports = reports(&ids, TaskState::Running);
         node.send(NodeMessage::Reports { sequence, reports }).await;
         assert_eq!(node.taken().await, sequence);
     }
-    let changes = board.cluster.state().tasks()[&ids[0]].version;
+    let changes = fixture.cluster.state().tasks()[&ids[0]].version;
     node.send(NodeMessage::Reports { sequence: 3, reports: reports(&ids, TaskState::Starting) })
         .await;
     assert_eq!(node.taken().await, 3);
-    let task = board.cluster.state().tasks()[&ids[0]].clone();
+    let task = fixture.cluster.state().tasks()[&ids[0]].clone();
     assert_eq!((task.status.state, task.version), (TaskState::Running, changes));
 }
 
 /// Workers have no log but must serve DNS and forward connections.
 #[tokio::test]
 async fn every_node_receives_the_network_map() {
-    let board = board(2);
-    let (mut first, mut second) = (board.session(1).await, board.session(2).await);
-    board.cluster.apply(vec![service(1, 2)]);
+    let fixture = start_leader(2);
+    let (mut first, mut second) = (fixture.session(1).await, fixture.session(2).await);
+    fixture.cluster.apply(vec![service(1, 2)]);
     let ids = first.tasks(1).await;
     first
         .send(NodeMessage::Reports { sequence: 1, reports: reports(&ids, TaskState::Running) })
@@ -205,14 +205,14 @@ async fn every_node_receives_the_network_map() {
     let found: Vec<TaskId> = tasks.map(|(id, _)| *id).collect();
     assert_eq!(found, ids);
     assert!(map.tasks.values().all(|task| task.node == id(1)), "{map:?}");
-    assert!(!map.boards[&id(1)].addresses.is_empty());
+    assert!(!map.nodes[&id(1)].addresses.is_empty());
 }
 
 #[tokio::test]
 async fn a_nodes_own_reports_cause_no_new_assignment() {
-    let board = board(1);
-    let mut node = board.session(1).await;
-    board.cluster.apply(vec![service(1, 2)]);
+    let fixture = start_leader(1);
+    let mut node = fixture.session(1).await;
+    fixture.cluster.apply(vec![service(1, 2)]);
     let ids = node.tasks(2).await;
     node.send(NodeMessage::Reports { sequence: 1, reports: reports(&ids, TaskState::Running) })
         .await;
@@ -226,15 +226,15 @@ async fn a_nodes_own_reports_cause_no_new_assignment() {
 /// been withheld may already run elsewhere.
 #[tokio::test]
 async fn assignment_changes_precede_the_heartbeat_response() {
-    let board = board(1);
-    let mut node = board.session(1).await;
-    board.cluster.apply(vec![service(1, 20)]);
+    let fixture = start_leader(1);
+    let mut node = fixture.session(1).await;
+    fixture.cluster.apply(vec![service(1, 20)]);
     let ids = node.tasks(20).await;
     // Stop the planner, so that each change produces one assignment.
-    board.running[1].abort();
+    fixture.running[1].abort();
     for (number, id) in (1..).zip(ids) {
         node.send(NodeMessage::Heartbeat { number, sensor_readings: None }).await;
-        board.cluster.apply(vec![Command::SetDesiredState { id, desired: DesiredState::Shutdown }]);
+        fixture.cluster.apply(vec![Command::SetDesiredState { id, desired: DesiredState::Shutdown }]);
         let news = node.receive().await;
         assert!(matches!(news, LeaderMessage::Assignment(_)), "heartbeat {number}: {news:?}");
         let answer = node.receive().await;
@@ -245,11 +245,11 @@ async fn assignment_changes_precede_the_heartbeat_response() {
 /// Nothing else changes for a node that recovers from being down, so it would wait forever.
 #[tokio::test]
 async fn releasing_a_withheld_task_changes_the_assignment() {
-    let board = board(1);
-    let mut node = board.session(1).await;
-    board.cluster.apply(vec![service(1, 1)]);
+    let fixture = start_leader(1);
+    let mut node = fixture.session(1).await;
+    fixture.cluster.apply(vec![service(1, 1)]);
     let _ = node.tasks(1).await;
-    let free = bramble_planner::assignment(&board.cluster.state(), id(1), 1);
+    let free = bramble_planner::assignment(&fixture.cluster.state(), id(1), 1);
     let mut withheld = free.clone();
     withheld.tasks[0].is_withheld = true;
     assert!(is_same_order(&free, &free));
@@ -258,9 +258,9 @@ async fn releasing_a_withheld_task_changes_the_assignment() {
 
 #[tokio::test]
 async fn reports_that_come_while_the_log_is_busy_share_an_entry() {
-    let board = board(3);
-    let mut nodes = [board.session(1).await, board.session(2).await, board.session(3).await];
-    board
+    let fixture = start_leader(3);
+    let mut nodes = [fixture.session(1).await, fixture.session(2).await, fixture.session(3).await];
+    fixture
         .cluster
         .until("ready", |state| {
             state
@@ -269,7 +269,7 @@ async fn reports_that_come_while_the_log_is_busy_share_an_entry() {
                 .all(|node| node.status.state == bramble_cluster::NodeState::Ready)
         })
         .await;
-    let before = board.cluster.entries().len();
+    let before = fixture.cluster.entries().len();
     for sequence in 1..=20 {
         for node in &mut nodes {
             node.send(NodeMessage::Reports { sequence, reports: Vec::new() }).await;
@@ -280,16 +280,16 @@ async fn reports_that_come_while_the_log_is_busy_share_an_entry() {
             assert_eq!(node.taken().await, sequence);
         }
     }
-    let written = board.cluster.entries().len() - before;
+    let written = fixture.cluster.entries().len() - before;
     assert!(written < 30, "60 messages became {written} entries");
 }
 
 #[tokio::test]
 async fn a_follower_redirects_to_the_leader() {
-    let board = board(2);
-    board.cluster.set_voters(&[1, 2]);
-    board.cluster.depose(Some(id(2)));
-    let mut node = board.call(1, 1, description(1)).await;
+    let fixture = start_leader(2);
+    fixture.cluster.set_voters(&[1, 2]);
+    fixture.cluster.depose(Some(id(2)));
+    let mut node = fixture.call(1, 1, description(1)).await;
     let LeaderMessage::NotLeader { leader, managers } = node.receive().await else {
         panic!("expected a redirect");
     };
@@ -300,10 +300,10 @@ async fn a_follower_redirects_to_the_leader() {
 
 #[tokio::test]
 async fn a_worker_redirects_from_its_directory() {
-    let board = board(1);
-    board.cluster.set_voters(&[]);
-    board.cluster.depose(None);
-    let mut node = board.call(1, 1, description(1)).await;
+    let fixture = start_leader(1);
+    fixture.cluster.set_voters(&[]);
+    fixture.cluster.depose(None);
+    let mut node = fixture.call(1, 1, description(1)).await;
     let LeaderMessage::NotLeader { leader, .. } = node.receive().await else {
         panic!("expected a redirect");
     };
@@ -312,11 +312,11 @@ async fn a_worker_redirects_from_its_directory() {
 
 #[tokio::test]
 async fn a_hello_during_an_election_waits_for_the_result() {
-    let board = board(1);
-    board.cluster.depose(None);
-    let mut node = board.call(1, 1, description(1)).await;
+    let fixture = start_leader(1);
+    fixture.cluster.depose(None);
+    let mut node = fixture.call(1, 1, description(1)).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
-    board.cluster.lead(2);
+    fixture.cluster.lead(2);
     let LeaderMessage::Welcome(welcome) = node.receive().await else {
         panic!("expected a welcome")
     };
@@ -325,10 +325,10 @@ async fn a_hello_during_an_election_waits_for_the_result() {
 
 #[tokio::test]
 async fn a_deposed_leader_redirects_to_its_successor() {
-    let board = board(2);
-    board.cluster.set_voters(&[1, 2]);
-    let mut node = board.session(2).await;
-    board.cluster.depose(Some(id(2)));
+    let fixture = start_leader(2);
+    fixture.cluster.set_voters(&[1, 2]);
+    let mut node = fixture.session(2).await;
+    fixture.cluster.depose(Some(id(2)));
     loop {
         if let LeaderMessage::NotLeader { leader, .. } = node.receive().await {
             assert_eq!(leader.expect("known").id, id(2));
@@ -336,37 +336,37 @@ async fn a_deposed_leader_redirects_to_its_successor() {
         }
     }
     assert_eq!(node.receive_or_end().await, None);
-    let mut edges = board.contacts.edges();
-    while board.contacts.term().is_some() {
+    let mut edges = fixture.contacts.edges();
+    while fixture.contacts.term().is_some() {
         timeout(SOON, edges.changed()).await.expect("in time").expect("open");
     }
 }
 
 #[tokio::test]
 async fn a_leader_without_a_quorum_neither_answers_nor_acknowledges() {
-    let board = board(1);
-    let mut node = board.session(1).await;
-    board.cluster.has_quorum.store(false, Ordering::SeqCst);
-    board.cluster.is_stuck.store(true, Ordering::SeqCst);
+    let fixture = start_leader(1);
+    let mut node = fixture.session(1).await;
+    fixture.cluster.has_quorum.store(false, Ordering::SeqCst);
+    fixture.cluster.is_stuck.store(true, Ordering::SeqCst);
     node.send(NodeMessage::Heartbeat { number: 1, sensor_readings: None }).await;
     node.send(NodeMessage::Reports { sequence: 1, reports: Vec::new() }).await;
     let answer = timeout(Duration::from_millis(300), node.receive_or_end()).await;
     assert!(answer.is_err(), "{answer:?}");
-    let mut other = board.call(1, 1, description(1)).await;
+    let mut other = fixture.call(1, 1, description(1)).await;
     let answer = other.receive().await;
     assert!(matches!(answer, LeaderMessage::NotLeader { leader: None, .. }), "{answer:?}");
 }
 
 #[tokio::test]
 async fn unknown_and_removed_nodes_are_rejected() {
-    let board = board(2);
-    let mut node = board.session(2).await;
-    let mut stranger = board.call(9, 9, description(9)).await;
+    let fixture = start_leader(2);
+    let mut node = fixture.session(2).await;
+    let mut stranger = fixture.call(9, 9, description(9)).await;
     let LeaderMessage::Refused { reason } = stranger.receive().await else {
         panic!("expected a rejection")
     };
     assert!(reason.contains("not a member"), "{reason}");
-    board.cluster.apply(vec![Command::RemoveNode { id: id(2), is_forced: true }]);
+    fixture.cluster.apply(vec![Command::RemoveNode { id: id(2), is_forced: true }]);
     loop {
         match node.receive_or_end().await {
             Some(LeaderMessage::Refused { reason }) => {
@@ -377,7 +377,7 @@ async fn unknown_and_removed_nodes_are_rejected() {
             None => panic!("the session ended without a message"),
         }
     }
-    let mut again = board.call(2, 2, description(2)).await;
+    let mut again = fixture.call(2, 2, description(2)).await;
     let LeaderMessage::Refused { reason } = again.receive().await else {
         panic!("expected a rejection")
     };
@@ -386,9 +386,9 @@ async fn unknown_and_removed_nodes_are_rejected() {
 
 #[tokio::test]
 async fn two_nodes_with_one_identity_are_detected() {
-    let board = board(2);
-    let _node = board.session(2).await;
-    let mut copy = board.call(2, 77, description(2)).await;
+    let fixture = start_leader(2);
+    let _node = fixture.session(2).await;
+    let mut copy = fixture.call(2, 77, description(2)).await;
     let LeaderMessage::Refused { reason } = copy.receive().await else {
         panic!("expected a rejection")
     };
@@ -421,12 +421,12 @@ async fn run_everything(mut node: Node, mut leave: tokio::sync::oneshot::Receive
 
 #[tokio::test]
 async fn a_node_may_leave_once_its_tasks_run_elsewhere() {
-    let board = board(2);
+    let fixture = start_leader(2);
     let (_stay, staying) = tokio::sync::oneshot::channel();
     let (leave, leaving) = tokio::sync::oneshot::channel();
-    let first = tokio::spawn(run_everything(board.session(1).await, staying));
-    let second = tokio::spawn(run_everything(board.session(2).await, leaving));
-    board.cluster.apply(vec![service(1, 4)]);
+    let first = tokio::spawn(run_everything(fixture.session(1).await, staying));
+    let second = tokio::spawn(run_everything(fixture.session(2).await, leaving));
+    fixture.cluster.apply(vec![service(1, 4)]);
     let run_on = |state: &ClusterState, number: u128| {
         let runs = |task: &&Arc<bramble_cluster::Task>| {
             task.status.state == TaskState::Running
@@ -435,30 +435,30 @@ async fn a_node_may_leave_once_its_tasks_run_elsewhere() {
         state.tasks_on(id(number)).filter(runs).count()
     };
     let is_spread = |state: &Arc<ClusterState>| run_on(state, 1) == 2 && run_on(state, 2) == 2;
-    board.cluster.until("spread", is_spread).await;
+    fixture.cluster.until("spread", is_spread).await;
     leave.send(()).expect("the node listens");
     timeout(SOON, second).await.expect("in time").expect("the node may leave");
-    assert_eq!(run_on(&board.cluster.state(), 1), 4);
+    assert_eq!(run_on(&fixture.cluster.state(), 1), 4);
     first.abort();
 }
 
 #[tokio::test]
 async fn the_only_node_may_leave_immediately() {
-    let board = board(1);
+    let fixture = start_leader(1);
     let (leave, leaving) = tokio::sync::oneshot::channel();
-    let only = tokio::spawn(run_everything(board.session(1).await, leaving));
-    board.cluster.apply(vec![service(1, 2)]);
-    let is_running = |_: &Arc<ClusterState>| task_states(&board.cluster) == [TaskState::Running; 2];
-    board.cluster.until("running", is_running).await;
+    let only = tokio::spawn(run_everything(fixture.session(1).await, leaving));
+    fixture.cluster.apply(vec![service(1, 2)]);
+    let is_running = |_: &Arc<ClusterState>| task_states(&fixture.cluster) == [TaskState::Running; 2];
+    fixture.cluster.until("running", is_running).await;
     leave.send(()).expect("the node listens");
     timeout(SOON, only).await.expect("in time").expect("the node may leave");
 }
 
 #[tokio::test]
 async fn manager_changes_are_sent_to_nodes() {
-    let board = board(2);
-    let mut node = board.session(2).await;
-    board.cluster.set_voters(&[1, 2]);
+    let fixture = start_leader(2);
+    let mut node = fixture.session(2).await;
+    fixture.cluster.set_voters(&[1, 2]);
     loop {
         if let LeaderMessage::Managers(managers) = node.receive().await {
             assert_eq!(managers.iter().map(|peer| peer.id).collect::<Vec<_>>(), [id(1), id(2)]);
@@ -469,9 +469,9 @@ async fn manager_changes_are_sent_to_nodes() {
 
 #[tokio::test]
 async fn a_connection_without_a_hello_is_dropped() {
-    let board = board(1);
+    let fixture = start_leader(1);
     let (near, far) = tokio::io::duplex(1024);
-    assert!(board.callers.send(Caller { node: id(1), stream: far }).await.is_ok());
+    assert!(fixture.callers.send(Caller { node: id(1), stream: far }).await.is_ok());
     let (mut sender, mut receiver) = node_side(near);
     sender.send(NodeMessage::Leaving).await.expect("sends");
     let ended = timeout(SOON, receiver.receive()).await.expect("in time");

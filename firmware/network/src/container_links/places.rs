@@ -14,7 +14,7 @@ use nlink::{
     netlink::{Connection, Error, neigh::Neighbor, types::route::RouteScope},
 };
 
-use super::{BOARD, INTERFACE, LinkError, explain, interface};
+use super::{HOST_MAC, INTERFACE, LinkError, explain, interface};
 use crate::linked::{RESOLVER, RESOLVER_INSIDE};
 
 /// The `local` routing table, which precedes any table that a VPN in the container adds.
@@ -30,7 +30,7 @@ const ON_LINK_METRIC: u32 = 2_048;
 /// Both ends of a container's link.
 pub(super) struct Ends {
     id: ContainerId,
-    board: Connection<Route>,
+    host: Connection<Route>,
     inside: Connection<Route>,
     /// Interface indexes on the node and in the container. Names would cost a lookup per request.
     outer: u32,
@@ -40,29 +40,29 @@ pub(super) struct Ends {
 impl Ends {
     pub(super) async fn new(
         id: ContainerId,
-        board: Connection<Route>,
+        host: Connection<Route>,
         inside: Connection<Route>,
     ) -> Result<Self, LinkError> {
         let explain = explain("find the link", id);
-        let outer = board.resolve_interface(&interface(id).into()).await.map_err(&explain)?;
+        let outer = host.resolve_interface(&interface(id).into()).await.map_err(&explain)?;
         let inner = inside.resolve_interface(&INTERFACE.into()).await.map_err(&explain)?;
-        Ok(Self { id, board, inside, outer, inner })
+        Ok(Self { id, host, inside, outer, inner })
     }
 
     /// Opens an existing link.
     pub(super) async fn open(id: ContainerId, namespace: &Path) -> Result<Self, LinkError> {
-        let board = Connection::<Route>::new().map_err(explain("open a netlink socket", id))?;
+        let host = Connection::<Route>::new().map_err(explain("open a netlink socket", id))?;
         let inside = Connection::<Route>::new_in(namespace);
-        Self::new(id, board, inside.map_err(explain("open the namespace", id))?).await
+        Self::new(id, host, inside.map_err(explain("open the namespace", id))?).await
     }
 
     /// Brings up a new link.
     pub(super) async fn raise(&self) -> Result<(), Error> {
-        self.board.set_link_up_by_index(self.outer).await?;
+        self.host.set_link_up_by_index(self.outer).await?;
         self.inside.set_link_up_by_index(LOOPBACK).await?;
         self.inside.set_link_up_by_index(self.inner).await?;
-        let board = Neighbor::with_index_v4(self.inner, RESOLVER.0).lladdr(BOARD).permanent();
-        self.inside.add_neighbor(board).await
+        let host = Neighbor::with_index_v4(self.inner, RESOLVER.0).lladdr(HOST_MAC).permanent();
+        self.inside.add_neighbor(host).await
     }
 
     /// Applies the difference between two sets of attachments.
@@ -75,9 +75,9 @@ impl Ends {
         let has = |places: &[Attachment], ip: IpAddr| places.iter().any(|place| place.ip == ip);
         if !before.iter().any(|place| place.ip.is_ipv4()) {
             // An interface loses its routes with its last address.
-            let to_board =
+            let to_node =
                 Ipv4Route::new(RESOLVER.0, 32).dev_index(self.inner).scope(RouteScope::Link);
-            let led = self.inside.replace_route(to_board).await;
+            let led = self.inside.replace_route(to_node).await;
             led.map_err(explain("add a route to the node"))?;
             let to_resolver =
                 Ipv4Route::new(RESOLVER_INSIDE, 32).gateway(RESOLVER.0).dev_index(self.inner);
@@ -158,21 +158,21 @@ impl Ends {
                 let address = Ipv4Address::with_index(self.inner, ip, prefix);
                 self.inside.add_address(address.metric(ON_LINK_METRIC)).await?;
                 let route = Ipv4Route::new(ip, 32).dev_index(self.outer).scope(RouteScope::Link);
-                self.board.replace_route(route).await
+                self.host.replace_route(route).await
             }
             IpAddr::V6(ip) => {
                 let link = self.inside.get_link_by_index(self.inner).await?;
                 let hardware = link.as_ref().and_then(|link| link.address()?.try_into().ok());
                 let hardware: [u8; 6] = hardware.unwrap_or_default();
                 let gateway =
-                    Neighbor::with_index_v6(self.inner, GATEWAY).lladdr(BOARD).permanent();
+                    Neighbor::with_index_v6(self.inner, GATEWAY).lladdr(HOST_MAC).permanent();
                 self.inside.replace_neighbor(gateway).await?;
                 let address = Ipv6Address::with_index(self.inner, ip, prefix).nodad();
                 self.inside.add_address(address.metric(ON_LINK_METRIC)).await?;
                 let container =
                     Neighbor::with_index_v6(self.outer, ip).lladdr(hardware).permanent();
-                self.board.replace_neighbor(container).await?;
-                self.board.replace_route(Ipv6Route::new(ip, 128).dev_index(self.outer)).await
+                self.host.replace_neighbor(container).await?;
+                self.host.replace_route(Ipv6Route::new(ip, 128).dev_index(self.outer)).await
             }
         }
     }
@@ -186,10 +186,10 @@ impl Ends {
         let removed = match ip {
             IpAddr::V4(ip) => {
                 let route = Ipv4Route::new(ip, 32).dev_index(self.outer).scope(RouteScope::Nowhere);
-                self.board.del_route_if_exists(route).await
+                self.host.del_route_if_exists(route).await
             }
             IpAddr::V6(ip) => {
-                self.board.del_route_if_exists(Ipv6Route::new(ip, 128).dev_index(self.outer)).await
+                self.host.del_route_if_exists(Ipv6Route::new(ip, 128).dev_index(self.outer)).await
             }
         };
         removed.map(drop)

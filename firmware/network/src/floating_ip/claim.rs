@@ -80,7 +80,7 @@ struct Other {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Unknown,
-    Board,
+    Node,
     Stranger,
 }
 
@@ -155,7 +155,7 @@ impl Claim {
         let known = holder.filter(|_| unanswered.is_none()).map(|holder| holder.hardware);
         let question = |to, address| Order::Send { to, arp: Arp::probe(self.hardware, address) };
         let mut orders = vec![question(known, self.address)];
-        if let Some(holder) = holder.as_mut().filter(|holder| holder.kind != Kind::Board) {
+        if let Some(holder) = holder.as_mut().filter(|holder| holder.kind != Kind::Node) {
             // A node answers for its own address as well.
             let addresses = self.company.addresses.iter();
             orders.extend(addresses.map(|address| question(Some(holder.hardware), *address)));
@@ -186,7 +186,7 @@ impl Claim {
                     && holder.hardware == arp.sender
                     && self.company.addresses.contains(&arp.sender_address)
                 {
-                    holder.kind = Kind::Board;
+                    holder.kind = Kind::Node;
                 }
                 Vec::new()
             }

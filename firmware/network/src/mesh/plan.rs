@@ -8,7 +8,7 @@ use std::{
 };
 
 use bramble_cluster::{
-    Address, Attachment, MappedBoard, MappedEndpoint, MappedIngress, MappedTask, NetworkId,
+    Address, Attachment, MappedNode, MappedEndpoint, MappedIngress, MappedTask, NetworkId,
     NetworkMap, NodeId, PortConfig, PortProtocol, PublishMode, ServiceId, Subnet, TunnelKey,
 };
 
@@ -16,15 +16,15 @@ use super::{
     SECURE_PORT,
     balance::{in_turn, share, slot_count},
 };
-use crate::linked::{BoardPort, LinkMap, LinkedContainer, RESOLVER, ipv4};
+use crate::linked::{NodePort, LinkMap, LinkedContainer, RESOLVER, ipv4};
 
 /// The desired kernel state. The default is empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Plan {
     /// This node; `None` while it has no number.
-    pub(super) own: Option<Board>,
+    pub(super) own: Option<MeshNode>,
     /// The other nodes, by their number.
-    pub(super) boards: BTreeMap<u16, Board>,
+    pub(super) nodes: BTreeMap<u16, MeshNode>,
     /// Maps each remote container address to its node's number.
     pub(super) routes: BTreeMap<IpAddr, u16>,
     /// The networks, without the ingress network.
@@ -52,7 +52,7 @@ pub(super) struct Plan {
     /// The node's addresses on those networks.
     pub(super) gateways: BTreeSet<IpAddr>,
     /// The published ports of standalone containers.
-    pub(super) ports: BTreeSet<BoardPort>,
+    pub(super) ports: BTreeSet<NodePort>,
     /// See [`ingress::backends`].
     pub(super) proxy_backends: BTreeSet<IpAddr>,
 }
@@ -78,7 +78,7 @@ pub(super) struct Peer {
 
 /// A node's mesh addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Board {
+pub(super) struct MeshNode {
     pub(super) number: u16,
     /// The node's address on the ingress network.
     pub(super) ip: Ipv4Addr,
@@ -118,7 +118,7 @@ pub(super) struct Target {
     pub(super) port: u16,
 }
 
-impl Board {
+impl MeshNode {
     /// A node without a mesh number. Its containers still have local and outbound connectivity.
     const ALONE: Self =
         Self { number: 0, ip: RESOLVER.0, underlay: IpAddr::V4(Ipv4Addr::UNSPECIFIED) };
@@ -155,14 +155,14 @@ impl Plan {
         silent: &BTreeSet<NodeId>,
         before: &Self,
     ) -> Self {
-        let own = map.boards.get(&me).and_then(board);
-        let own = own.or_else(|| (!containers.is_empty()).then_some(Board::ALONE));
+        let own = map.nodes.get(&me).and_then(mesh_node);
+        let own = own.or_else(|| (!containers.is_empty()).then_some(MeshNode::ALONE));
         let Some(own) = own else { return Self::default() };
         let numbers: BTreeMap<NodeId, u16> = map
-            .boards
+            .nodes
             .iter()
             .filter(|(id, _)| **id != me)
-            .filter_map(|(id, it)| Some((*id, board(it)?.number)))
+            .filter_map(|(id, it)| Some((*id, mesh_node(it)?.number)))
             .collect();
         let ips = |are_kept_in: bool| {
             let is_kept_in = |it: &&LinkedContainer| it.places.iter().all(|it| !it.has_way_out);
@@ -175,12 +175,12 @@ impl Plan {
         let named = map.networks.values().filter(|network| !network.is_ingress);
         Self {
             own: Some(own),
-            boards: map
-                .boards
+            nodes: map
+                .nodes
                 .iter()
                 .filter(|(id, _)| **id != me)
-                .filter_map(|(_, it)| board(it))
-                .map(|board| (board.number, board))
+                .filter_map(|(_, it)| mesh_node(it))
+                .map(|node| (node.number, node))
                 .collect(),
             routes: map
                 .residents()
@@ -260,7 +260,7 @@ impl Plan {
         let mut peers = self.secure.iter().flat_map(|secure| secure.peers.values());
         self.routes.contains_key(&ip)
             || self.containers.contains(&ip)
-            || self.boards.values().chain(&self.own).any(|it| it.underlay == ip || it.ip == ip)
+            || self.nodes.values().chain(&self.own).any(|it| it.underlay == ip || it.ip == ip)
             || peers.any(|peer| peer.ips.contains(&ip))
     }
 
@@ -309,8 +309,8 @@ fn all_subnets(map: &NetworkMap, me: NodeId, own_subnets: &BTreeSet<Subnet>) -> 
 }
 
 fn lan_addresses(map: &NetworkMap, me: NodeId) -> BTreeSet<Ipv6Addr> {
-    let others = map.boards.iter().filter(|(id, _)| **id != me);
-    let ips = others.flat_map(|(_, board)| &board.addresses).map(std::net::SocketAddr::ip);
+    let others = map.nodes.iter().filter(|(id, _)| **id != me);
+    let ips = others.flat_map(|(_, node)| &node.addresses).map(std::net::SocketAddr::ip);
     let ipv6 = |ip| match ip {
         IpAddr::V6(ip) => Some(ip),
         IpAddr::V4(_) => None,
@@ -318,10 +318,10 @@ fn lan_addresses(map: &NetworkMap, me: NodeId) -> BTreeSet<Ipv6Addr> {
     ips.filter_map(ipv6).collect()
 }
 
-fn board(board: &MappedBoard) -> Option<Board> {
-    let ip = ipv4(board.ip?)?;
-    let underlay = board.addresses.first()?.ip();
-    Some(Board { number: board.number, ip, underlay })
+fn mesh_node(node: &MappedNode) -> Option<MeshNode> {
+    let ip = ipv4(node.ip?)?;
+    let underlay = node.addresses.first()?.ip();
+    Some(MeshNode { number: node.number, ip, underlay })
 }
 
 fn is_encrypted(map: &NetworkMap, id: NetworkId) -> bool {
@@ -339,8 +339,8 @@ fn secure(map: &NetworkMap, me: NodeId, containers: &LinkMap) -> Option<Secure> 
     let mut peers: BTreeMap<TunnelKey, Peer> = BTreeMap::new();
     let others = map.residents().filter(|(node, _)| *node != me);
     for (node, address) in others.filter(|(_, address)| networks.contains(&address.network)) {
-        let reached = map.boards.get(&node).and_then(|board| {
-            Some((board.tunnel_key?, SocketAddr::new(board.addresses.first()?.ip(), SECURE_PORT)))
+        let reached = map.nodes.get(&node).and_then(|node| {
+            Some((node.tunnel_key?, SocketAddr::new(node.addresses.first()?.ip(), SECURE_PORT)))
         });
         if let Some((key, endpoint)) = reached {
             let peer = peers.entry(key).or_insert(Peer { endpoint, ips: BTreeSet::new() });
@@ -349,7 +349,7 @@ fn secure(map: &NetworkMap, me: NodeId, containers: &LinkMap) -> Option<Secure> 
     }
     let subnets = networks.iter().filter_map(|id| map.networks.get(id));
     Some(Secure {
-        key: map.boards.get(&me)?.tunnel_key,
+        key: map.nodes.get(&me)?.tunnel_key,
         peers,
         subnets: subnets.flat_map(|network| network.subnets.iter().copied()).collect(),
     })

@@ -3,7 +3,7 @@
 //! Rules depend only on services and networks. Tasks are map elements, so adding or removing one
 //! changes no rules.
 
-mod board_ports;
+mod node_ports;
 mod ipv6;
 mod primaries;
 mod resolved;
@@ -28,7 +28,7 @@ use nlink::netlink::{
 
 use super::{
     KernelError, PORT, TUNNEL, explain,
-    plan::{Board, Frontend, Plan, Slots, Target},
+    plan::{MeshNode, Frontend, Plan, Slots, Target},
 };
 use crate::linked::{HAIRPIN, PREFIX, RESOLVER, RESOLVER_INSIDE};
 
@@ -146,11 +146,11 @@ fn without_tasks(plan: &Plan) -> Plan {
     plan
 }
 
-fn table(plan: &Plan, own: Board, known: Option<&Plan>) -> NftablesConfig {
+fn table(plan: &Plan, own: MeshNode, known: Option<&Plan>) -> NftablesConfig {
     NftablesConfig::new().table(TABLE, Family::Inet, |table| {
         let table = sets(table, plan);
         let table = super::volume_tunnel::guard(guard(table, plan), LASTING_CHAIN);
-        let table = remember_boards(table);
+        let table = remember_nodes(table);
         let mut table = balance(table, plan, known);
         // A routed task on the host network may listen on the LAN address alone.
         if let IpAddr::V4(lan) = own.underlay
@@ -168,7 +168,7 @@ fn table(plan: &Plan, own: Board, known: Option<&Plan>) -> NftablesConfig {
 
 fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
     let subnets = plan.subnets.iter().filter_map(|subnet| range(*subnet));
-    let others = plan.boards.values().filter_map(|board| ipv4(&board.underlay));
+    let others = plan.nodes.values().filter_map(|node| ipv4(&node.underlay));
     let pair = |ip: &IpAddr| Some(SetElement::concat([ipv4(ip)?, ipv4(ip)?]));
     let both = SetKeyType::Concat(vec![SetKeyType::Ipv4Addr, SetKeyType::Ipv4Addr]);
     let table = if plan.has_ipv6() { ipv6::sets(table, plan) } else { table };
@@ -233,7 +233,7 @@ fn look_up(rule: Rule, protocol: PortProtocol) -> Rule {
 /// Marks a tunnelled connection with the number of the node where it entered, taken from the source
 /// MAC address. Replies are routed by that mark. Every packet refreshes it, because a client may
 /// reuse its source port through another node.
-fn remember_boards(table: DeclaredTableBuilder) -> DeclaredTableBuilder {
+fn remember_nodes(table: DeclaredTableBuilder) -> DeclaredTableBuilder {
     let after = BaseChain::filter(FilterHook::Prerouting, Priority::Custom(AFTER_TRACKING));
     let number =
         Expr::Payload { dreg: Register::R0, base: PayloadBase::LinkLayer, offset: 8, len: 4 };
@@ -286,7 +286,7 @@ fn balance(
     if plan.has_ipv6() {
         table = ipv6::lead_to_ports(table);
     }
-    table = board_ports::lead(table, plan);
+    table = node_ports::lead(table, plan);
     for (frontend, slots) in &plan.frontends {
         let map = map_name(frontend);
         let is_known = known.is_some_and(|known| known.frontends.get(frontend) == Some(slots));
@@ -404,7 +404,7 @@ fn destination(is_ipv4: bool, has_port: bool) -> Option<Expr> {
 }
 
 /// Applies source NAT to connections whose replies would otherwise not return.
-fn rewrite_sources(table: DeclaredTableBuilder, plan: &Plan, own: Board) -> DeclaredTableBuilder {
+fn rewrite_sources(table: DeclaredTableBuilder, plan: &Plan, own: MeshNode) -> DeclaredTableBuilder {
     let after = BaseChain::nat(NatHook::Postrouting, Priority::SrcNat);
     let loopback = Ipv4Addr::new(127, 0, 0, 0);
     let pair = [PacketField::Ip4Saddr, PacketField::Ip4Daddr];

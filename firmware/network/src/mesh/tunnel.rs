@@ -18,7 +18,7 @@ use nlink::{
 
 use super::{
     KernelError, PORT, TUNNEL, explain,
-    plan::{Board, Plan},
+    plan::{MeshNode, Plan},
     routes::{MADE_BY, MAIN, Way},
 };
 use crate::{
@@ -46,11 +46,11 @@ pub(super) struct Tunnel {
 
 #[derive(Debug, Default)]
 struct Known {
-    own: Option<Board>,
+    own: Option<MeshNode>,
     /// The interface by which the other nodes are reached, and the tunnel's MTU.
     uplink: Option<u32>,
     mtu: Option<u32>,
-    boards: BTreeMap<u16, Board>,
+    nodes: BTreeMap<u16, MeshNode>,
     routes: BTreeMap<IpAddr, u16>,
     subnets: BTreeSet<Subnet>,
     /// The node's addresses on node-local networks.
@@ -104,7 +104,7 @@ impl Tunnel {
             if let Some([0, 0, high, low]) = rule.fwmark().map(u32::to_ne_bytes) {
                 let number = u16::from_be_bytes([high, low]);
                 let nobody = Ipv4Addr::UNSPECIFIED;
-                known.boards.insert(number, Board { number, ip: nobody, underlay: nobody.into() });
+                known.nodes.insert(number, MeshNode { number, ip: nobody, underlay: nobody.into() });
             }
         }
         let rules = self.kernel.get_rules_v6().await.map_err(explain("list the routing rules"))?;
@@ -127,7 +127,7 @@ impl Tunnel {
             return Ok(());
         }
         self.known.subnets = self.read().await?.subnets;
-        for number in self.known.boards.keys() {
+        for number in self.known.nodes.keys() {
             self.add_rules(answers(RuleBuilder::v4(), *number)).await?;
             if self.known.has_ipv6 {
                 self.add_rules(answers(RuleBuilder::v6(), *number)).await?;
@@ -156,15 +156,15 @@ impl Tunnel {
             let routes = sysctl::route_ipv6(TUNNEL);
             routes.map_err(|error| explain("enable IPv6 forwarding")(error.into()))?;
         }
-        for board in plan.boards.values() {
-            let is_new = self.known.boards.get(&board.number) != Some(board);
+        for node in plan.nodes.values() {
+            let is_new = self.known.nodes.get(&node.number) != Some(node);
             if is_new {
-                self.add_board(board).await?;
+                self.add_node(node).await?;
             }
             if is_ipv6_new || (is_new && plan.has_ipv6()) {
-                self.add_board_by_ipv6(board).await?;
+                self.add_node_by_ipv6(node).await?;
             }
-            self.known.boards.insert(board.number, *board);
+            self.known.nodes.insert(node.number, *node);
         }
         self.known.has_ipv6 |= is_ipv6_new;
         for subnet in plan.unrouted().difference(&self.known.subnets.clone()) {
@@ -189,14 +189,14 @@ impl Tunnel {
             if self.known.routes.get(ip) == Some(number) {
                 continue;
             }
-            let Some(board) = plan.boards.get(number) else { continue };
+            let Some(node) = plan.nodes.get(number) else { continue };
             let gateway = match ip {
-                IpAddr::V4(_) => board.ip.into(),
-                IpAddr::V6(_) => board.link_local().into(),
+                IpAddr::V4(_) => node.ip.into(),
+                IpAddr::V6(_) => node.link_local().into(),
             };
             let way = Way { gateway: Some(gateway), ..Way::through(alone(*ip), TUNNEL) };
             let replaced = way.replace(&self.kernel).await;
-            replaced.map_err(explain(format!("route to {ip} via node {}", board.ip)))?;
+            replaced.map_err(explain(format!("route to {ip} via node {}", node.ip)))?;
             self.known.routes.insert(*ip, *number);
         }
         Ok(())
@@ -226,14 +226,14 @@ impl Tunnel {
             self.known.gateways.remove(&ip);
         }
         let is_ipv6_gone = self.known.has_ipv6 && !plan.has_ipv6();
-        for number in self.known.boards.keys().copied().collect::<Vec<_>>() {
-            let is_gone = !plan.boards.contains_key(&number);
+        for number in self.known.nodes.keys().copied().collect::<Vec<_>>() {
+            let is_gone = !plan.nodes.contains_key(&number);
             if self.known.has_ipv6 && (is_gone || is_ipv6_gone) {
                 self.remove_rules(answers(RuleBuilder::v6(), number)).await?;
             }
             if is_gone {
                 self.remove_rules(answers(RuleBuilder::v4(), number)).await?;
-                self.known.boards.remove(&number);
+                self.known.nodes.remove(&number);
             }
         }
         if is_ipv6_gone {
@@ -246,7 +246,7 @@ impl Tunnel {
         Ok(())
     }
 
-    async fn make(&self, own: Board) -> Result<(), KernelError> {
+    async fn make(&self, own: MeshNode) -> Result<(), KernelError> {
         let link = self.kernel.get_link_by_name(TUNNEL).await;
         let link = link.map_err(explain("inspect the tunnel"))?;
         let is_ours = |address: &[u8]| address == hardware(own.number);
@@ -293,7 +293,7 @@ impl Tunnel {
     }
 
     /// The additional addresses that a previous daemon assigned to the tunnel.
-    async fn gateways(&self, own: Board) -> Result<BTreeSet<IpAddr>, KernelError> {
+    async fn gateways(&self, own: MeshNode) -> Result<BTreeSet<IpAddr>, KernelError> {
         let addresses = self.kernel.get_addresses_by_name(TUNNEL).await;
         let addresses = addresses.map_err(explain("inspect the tunnel's addresses"))?;
         let ips = addresses.iter().filter_map(|address| address.address().copied());
@@ -322,34 +322,34 @@ impl Tunnel {
         removed.map(drop).map_err(explain("remove the tunnel"))
     }
 
-    async fn add_board(&self, board: &Board) -> Result<(), KernelError> {
-        let action = || format!("reach node {} through the tunnel", board.underlay);
-        let hardware = hardware(board.number);
+    async fn add_node(&self, node: &MeshNode) -> Result<(), KernelError> {
+        let action = || format!("reach node {} through the tunnel", node.underlay);
+        let hardware = hardware(node.number);
         let way =
-            FdbEntryBuilder::new(hardware).dev(TUNNEL).dst(board.underlay).self_().permanent();
+            FdbEntryBuilder::new(hardware).dev(TUNNEL).dst(node.underlay).self_().permanent();
         self.kernel.replace_fdb(way).await.map_err(explain(action()))?;
-        let neighbour = Neighbor::new_v4(TUNNEL, board.ip).lladdr(hardware).permanent();
+        let neighbour = Neighbor::new_v4(TUNNEL, node.ip).lladdr(hardware).permanent();
         self.kernel.replace_neighbor(neighbour).await.map_err(explain(action()))?;
-        let to_board = Ipv4Route::new(board.ip, 32).dev(TUNNEL).protocol(MADE_BY.into());
-        self.kernel.replace_route(to_board).await.map_err(explain(action()))?;
-        let back = Ipv4Route::default_route().gateway(board.ip).dev(TUNNEL).onlink();
-        let back = back.table(TABLES + u32::from(board.number)).protocol(MADE_BY.into());
+        let to_node = Ipv4Route::new(node.ip, 32).dev(TUNNEL).protocol(MADE_BY.into());
+        self.kernel.replace_route(to_node).await.map_err(explain(action()))?;
+        let back = Ipv4Route::default_route().gateway(node.ip).dev(TUNNEL).onlink();
+        let back = back.table(TABLES + u32::from(node.number)).protocol(MADE_BY.into());
         self.kernel.replace_route(back).await.map_err(explain(action()))?;
-        self.add_rules(answers(RuleBuilder::v4(), board.number)).await
+        self.add_rules(answers(RuleBuilder::v4(), node.number)).await
     }
 
-    async fn add_board_by_ipv6(&self, board: &Board) -> Result<(), KernelError> {
-        let action = || format!("reach node {} through the tunnel over IPv6", board.underlay);
-        let neighbour = Neighbor::new_v6(TUNNEL, board.link_local());
-        let neighbour = neighbour.lladdr(hardware(board.number)).permanent();
+    async fn add_node_by_ipv6(&self, node: &MeshNode) -> Result<(), KernelError> {
+        let action = || format!("reach node {} through the tunnel over IPv6", node.underlay);
+        let neighbour = Neighbor::new_v6(TUNNEL, node.link_local());
+        let neighbour = neighbour.lladdr(hardware(node.number)).permanent();
         self.kernel.replace_neighbor(neighbour).await.map_err(explain(action()))?;
         let back = Way {
-            gateway: Some(board.link_local().into()),
-            table: TABLES + u32::from(board.number),
+            gateway: Some(node.link_local().into()),
+            table: TABLES + u32::from(node.number),
             ..Way::through(Subnet::new(Ipv6Addr::UNSPECIFIED.into(), 0), TUNNEL)
         };
         back.replace(&self.kernel).await.map_err(explain(action()))?;
-        self.add_rules(answers(RuleBuilder::v6(), board.number)).await
+        self.add_rules(answers(RuleBuilder::v6(), node.number)).await
     }
 
     async fn remove_rules(&self, rules: [RuleBuilder; 2]) -> Result<(), KernelError> {

@@ -37,12 +37,12 @@ pub(super) fn in_cluster(question: &Question, map: &NetworkMap) -> Option<Vec<Re
         Some(ingress) => {
             let proxies =
                 map.tasks.values().filter(|it| it.is_serving && Some(it.service) == ingress.proxy);
-            let nodes = proxies.filter_map(|task| map.boards.get(&task.node));
+            let nodes = proxies.filter_map(|task| map.nodes.get(&task.node));
             nodes.min_by_key(|node| (!node.is_ready, node.number))
         }
         None => {
             let label = name.strip_suffix(".local")?;
-            map.boards.values().find(|node| node.hostname.eq_ignore_ascii_case(label))
+            map.nodes.values().find(|node| node.hostname.eq_ignore_ascii_case(label))
         }
     };
     Some(records(question, node?.addresses.iter().map(SocketAddr::ip).find(IpAddr::is_ipv4)))

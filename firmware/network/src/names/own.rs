@@ -116,13 +116,13 @@ mod tests {
     use bramble_cluster::{Attachment, ContainerId};
 
     use super::*;
-    use crate::linked::{BoardNetwork, LinkedContainer};
+    use crate::linked::{NodeNetwork, LinkedContainer};
 
     fn container(network: u8, last: u8, names: &[&str]) -> LinkedContainer {
         let id = NetworkId::from_random(network.into());
         let subnet = Subnet::new([172, 18, network, 0].into(), 24);
         let ip = [172, 18, network, last].into();
-        let own = BoardNetwork {
+        let own = NodeNetwork {
             name: format!("net{network}"),
             gateways: Vec::new(),
             names: names.iter().map(|name| (*name).to_owned()).collect(),

@@ -92,7 +92,7 @@ mod tests {
         }
     }
 
-    fn board() -> Vec<Link> {
+    fn node() -> Vec<Link> {
         vec![
             link(1, "lo", None),
             link(2, "eth0", None),
@@ -103,7 +103,7 @@ mod tests {
     }
 
     fn choose(settings: &Settings) -> ChosenInterfaces {
-        ChosenInterfaces::new(&board(), settings, |name| name.starts_with("wlan"))
+        ChosenInterfaces::new(&node(), settings, |name| name.starts_with("wlan"))
     }
 
     #[test]
@@ -136,7 +136,7 @@ mod tests {
             hidden: false,
         });
         assert_eq!(choose(&settings).wireless, Some(3));
-        let without = ChosenInterfaces::new(&board()[..2], &settings, |_| false);
+        let without = ChosenInterfaces::new(&node()[..2], &settings, |_| false);
         assert_eq!(without.problems.len(), 1);
     }
 

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_address_is_stable_and_differs_between_boards() {
+    fn the_address_is_stable_and_differs_between_nodes() {
         assert_eq!(derive(b"abc"), [0x02, 0xba, 0x78, 0x16, 0xbf, 0x8f]);
         assert_ne!(derive(b"10000000deadbeef\0"), derive(b"20000000deadbeef\0"));
     }

@@ -19,10 +19,10 @@ use world::{
 
 /// Service 1 on nodes 1 and 2, and tasks of an unrelated service.
 const TASKS: [Placed; 4] = [
-    Placed { number: 1, board: 1, service: 1, network: BACK },
-    Placed { number: 2, board: 2, service: 1, network: BACK },
-    Placed { number: 3, board: 1, service: 2, network: OTHER },
-    Placed { number: 4, board: 2, service: 2, network: INGRESS },
+    Placed { number: 1, node: 1, service: 1, network: BACK },
+    Placed { number: 2, node: 2, service: 1, network: BACK },
+    Placed { number: 3, node: 1, service: 2, network: OTHER },
+    Placed { number: 4, node: 2, service: 2, network: INGRESS },
 ];
 
 /// The tasks that respond over many attempts.
@@ -35,26 +35,26 @@ async fn a_published_port_answers_on_every_node_and_sees_its_client() {
     let world = World::new(3, &TASKS).await;
     let client = world.lan(CLIENT).to_string();
     for is_udp in [false, true] {
-        for board in 1..=3 {
-            let ask = || ask(world.board(CLIENT), world.lan(board), 8080, is_udp);
+        for node in 1..=3 {
+            let ask = || ask(world.node(CLIENT), world.lan(node), 8080, is_udp);
             eventually("both tasks respond through every node", || answering(ask) == [1, 2].into());
             let seen: BTreeSet<_> = (0..20).map(|_| ask().map(|(_, seen)| seen)).collect();
-            assert_eq!(seen, [Some(client.clone())].into(), "node {board}, udp: {is_udp}");
+            assert_eq!(seen, [Some(client.clone())].into(), "node {node}, udp: {is_udp}");
         }
     }
     // Connect from the node itself, at each of its addresses, and from a container.
     for (from, ip) in [
-        (world.board(1), world.lan(1)),
-        (world.board(3), IpAddr::from([127, 0, 0, 1])),
-        (world.board(1), IpAddr::from([127, 0, 0, 1])),
-        (world.board(1), world.lan(2)),
+        (world.node(1), world.lan(1)),
+        (world.node(3), IpAddr::from([127, 0, 0, 1])),
+        (world.node(1), IpAddr::from([127, 0, 0, 1])),
+        (world.node(1), world.lan(2)),
         (world.task(&TASKS[2]), world.lan(1)),
         (world.task(&TASKS[2]), world.lan(2)),
     ] {
         let all = answering(|| ask(from.clone(), ip, 8080, false));
         assert_eq!(all, [1, 2].into(), "{from:?} -> {ip}");
     }
-    assert_eq!(ask(world.board(CLIENT), world.lan(1), 8081, false), None);
+    assert_eq!(ask(world.node(CLIENT), world.lan(1), 8081, false), None);
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
 }
 
@@ -86,15 +86,15 @@ async fn containers_reach_their_network_and_the_outside_but_no_other_network() {
     let route = ["route", "add", "10.1.0.0/24", "via"];
     let mut command = std::process::Command::new("ip");
     command.args(route).arg(world.lan(1).to_string());
-    let added = nlink::netlink::namespace::spawn_path(world.board(CLIENT), command);
+    let added = nlink::netlink::namespace::spawn_path(world.node(CLIENT), command);
     assert!(added.expect("ip starts").wait().expect("the command exits").success());
-    assert_eq!(ask(world.board(CLIENT), ip(BACK, one), 80, false), None);
+    assert_eq!(ask(world.node(CLIENT), ip(BACK, one), 80, false), None);
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_macvlan_container_is_a_device_on_the_lan() {
-    let tasks = [Placed { number: 5, board: 1, service: 1, network: LAN_NETWORK }, TASKS[1]];
+    let tasks = [Placed { number: 5, node: 1, service: 1, network: LAN_NETWORK }, TASKS[1]];
     let world = World::new(2, &tasks).await;
     let [attached, _] = &tasks;
     let ip = address(LAN_NETWORK, attached.number).ip;
@@ -102,10 +102,10 @@ async fn a_macvlan_container_is_a_device_on_the_lan() {
     for from in [CLIENT, 2, 1] {
         let seen = Some((attached.number, world.lan(from).to_string()));
         eventually("the task responds on the LAN", || {
-            ask(world.board(from), ip, 80, false) == seen
+            ask(world.node(from), ip, 80, false) == seen
         });
         // Its outbound connections keep their source address too.
-        serve(from, world.board(from));
+        serve(from, world.node(from));
         let seen = Some((from, ip.to_string()));
         assert_eq!(ask(world.task(attached), world.lan(from), 80, false), seen, "to {from}");
     }
@@ -113,16 +113,16 @@ async fn a_macvlan_container_is_a_device_on_the_lan() {
     let beyond = IpAddr::from([192, 0, 2, 1]);
     let mut command = std::process::Command::new("ip");
     command.args(["address", "add", &format!("{beyond}/32"), "dev", "lo"]);
-    let added = nlink::netlink::namespace::spawn_path(world.board(CLIENT), command);
+    let added = nlink::netlink::namespace::spawn_path(world.node(CLIENT), command);
     assert!(added.expect("ip starts").wait().expect("the command exits").success());
     let seen = Some((CLIENT, ip.to_string()));
     assert_eq!(ask(world.task(attached), beyond, 80, false), seen);
     // Published ports work as usual and preserve the client address.
     let client = world.lan(CLIENT).to_string();
-    for board in [1, 2] {
-        let ask = || ask(world.board(CLIENT), world.lan(board), 8080, false);
+    for node in [1, 2] {
+        let ask = || ask(world.node(CLIENT), world.lan(node), 8080, false);
         eventually("both tasks respond through every node", || answering(ask) == [2, 5].into());
-        assert!((0..20).all(|_| ask().is_some_and(|(_, seen)| seen == client)), "node {board}");
+        assert!((0..20).all(|_| ask().is_some_and(|(_, seen)| seen == client)), "node {node}");
     }
     // The mesh has no routes for LAN addresses.
     assert!(!world.run(2, "ip", &["route"]).contains(&ip.to_string()));
@@ -132,7 +132,7 @@ async fn a_macvlan_container_is_a_device_on_the_lan() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unreachable_nodes_and_removed_tasks_get_no_new_connections() {
     let world = World::new(3, &TASKS).await;
-    let ask = || ask(world.board(CLIENT), world.lan(3), 8080, false);
+    let ask = || ask(world.node(CLIENT), world.lan(3), 8080, false);
     eventually("both tasks respond", || answering(ask) == [1, 2].into());
     world.set_silent(&[2]);
     eventually("only the task on the reachable node responds", || answering(ask) == [1].into());
@@ -151,7 +151,7 @@ async fn unreachable_nodes_and_removed_tasks_get_no_new_connections() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_continuous_udp_flow_moves_to_a_live_backend() {
     let world = World::new(3, &TASKS).await;
-    let (lan, to) = (world.board(CLIENT), (world.lan(3), 8080));
+    let (lan, to) = (world.node(CLIENT), (world.lan(3), 8080));
     let open = std::thread::spawn(move || {
         let _inside = nlink::netlink::namespace::enter_path(&lan).expect("the client's network");
         UdpSocket::bind("0.0.0.0:0").expect("a port is free")
@@ -180,7 +180,7 @@ async fn a_continuous_udp_flow_moves_to_a_live_backend() {
 #[tokio::test(flavor = "multi_thread")]
 async fn flushed_firewall_rules_are_restored() {
     let world = World::new(2, &TASKS).await;
-    let ask = || ask(world.board(CLIENT), world.lan(1), 8080, false);
+    let ask = || ask(world.node(CLIENT), world.lan(1), 8080, false);
     eventually("both tasks respond", || answering(ask) == [1, 2].into());
     let rules = || world.run(1, "nft", &["--stateless", "list", "ruleset"]);
     let before = rules();
@@ -201,7 +201,7 @@ async fn flushed_firewall_rules_are_restored() {
 async fn the_floating_ip_fails_over_when_its_holder_is_disconnected() {
     let world = World::new(3, &TASKS).await;
     let shared = world.lan(50);
-    let ask = || ask(world.board(CLIENT), shared, 8080, false);
+    let ask = || ask(world.node(CLIENT), shared, 8080, false);
     world.share(shared);
     eventually("one node holds the floating IP", || world.holders().len() == 1);
     eventually("a published port responds at the floating IP", || ask().is_some());
@@ -220,7 +220,7 @@ async fn the_floating_ip_fails_over_when_its_holder_is_disconnected() {
     world.set_cable(first, true).await;
     world.set_silent(&[]);
     eventually("the first node is back", || {
-        answering(|| self::ask(world.board(CLIENT), world.lan(first), 8080, false))
+        answering(|| self::ask(world.node(CLIENT), world.lan(first), 8080, false))
             == [1, 2].into()
     });
     assert_eq!(world.holders(), second, "the floating IP does not fail back");
@@ -249,16 +249,16 @@ async fn ipv6_behaves_like_ipv4() {
     let [one, two, other, _] = &TASKS;
     let client = lan6(CLIENT).to_string();
     for is_udp in [false, true] {
-        for board in 1..=3 {
-            let ask = || ask(world.board(CLIENT), lan6(board), 8080, is_udp);
+        for node in 1..=3 {
+            let ask = || ask(world.node(CLIENT), lan6(node), 8080, is_udp);
             eventually("both tasks respond through every node", || answering(ask) == [1, 2].into());
             let is_client = |(_, seen): (u8, String)| seen == client;
-            assert!((0..20).all(|_| ask().is_some_and(is_client)), "node {board}");
+            assert!((0..20).all(|_| ask().is_some_and(is_client)), "node {node}");
         }
     }
     for (from, ip) in [
-        (world.board(1), lan6(1)),
-        (world.board(1), lan6(2)),
+        (world.node(1), lan6(1)),
+        (world.node(1), lan6(2)),
         (world.task(one), lan6(1)),
         (world.task(one), lan6(2)),
     ] {
@@ -267,7 +267,7 @@ async fn ipv6_behaves_like_ipv4() {
     }
     let loopback = std::net::Ipv6Addr::LOCALHOST.into();
     assert!(
-        is_refused(world.board(3), loopback, 8080),
+        is_refused(world.node(3), loopback, 8080),
         "::1 is refused, so clients fall back to 127.0.0.1"
     );
     let seen = |from: &Placed, ip| ask(world.task(from), ip, 80, false);
@@ -298,13 +298,13 @@ async fn a_port_answers_only_at_its_host_addresses() {
                 (port.mode, port.host_ips) = (mode, vec![loopback, world.lan(2)]);
             }
         });
-        eventually("other addresses close", || !answers(world.board(CLIENT), world.lan(1)));
+        eventually("other addresses close", || !answers(world.node(CLIENT), world.lan(1)));
         for node in [1, 2] {
-            let local = || ask(world.board(node), loopback, 8080, false);
+            let local = || ask(world.node(node), loopback, 8080, false);
             eventually("the loopback answers", || answering(local).len() == tasks);
         }
-        assert!(answers(world.board(CLIENT), world.lan(2)));
-        assert!(!answers(world.board(CLIENT), loopback));
+        assert!(answers(world.node(CLIENT), world.lan(2)));
+        assert!(!answers(world.node(CLIENT), loopback));
         for ip in [world.lan(1), ingress] {
             assert!(!answers(world.task(&TASKS[2]), ip), "{ip}");
         }
@@ -315,7 +315,7 @@ async fn a_port_answers_only_at_its_host_addresses() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_load_balancer_grows_to_a_thousand_replicas_and_shrinks() {
     let world = World::new(2, &TASKS).await;
-    let ask = || ask(world.board(CLIENT), world.lan(1), 8080, false);
+    let ask = || ask(world.node(CLIENT), world.lan(1), 8080, false);
     eventually("both tasks respond", || answering(ask) == [1, 2].into());
     world.change_map(|map| {
         for number in 1_000_u16..1_998 {
@@ -342,7 +342,7 @@ async fn the_load_balancer_grows_to_a_thousand_replicas_and_shrinks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_namespace_that_outlives_its_link_has_no_interface() {
-    let task = Placed { number: 5, board: 1, service: 1, network: LAN_NETWORK };
+    let task = Placed { number: 5, node: 1, service: 1, network: LAN_NETWORK };
     let world = World::new(1, &[task]).await;
     let inside =
         nlink::netlink::Connection::<nlink::Route>::new_in(world.task(&task).as_path()).unwrap();
@@ -359,11 +359,11 @@ async fn the_address_of_a_volume_tunnel_is_closed_to_the_lan_and_to_containers()
         world.ip(1, &["address", "add", &ip, "dev", "eth0"]);
         world.ip(CLIENT, &["route", "add", &ip, "via", &world.lan(1).to_string()]);
     }
-    serve(7, world.board(1));
+    serve(7, world.node(1));
     eventually("the rules are in place", || {
-        ask(world.board(CLIENT), world.lan(1), 8080, false).is_some()
+        ask(world.node(CLIENT), world.lan(1), 8080, false).is_some()
     });
-    for from in [world.board(CLIENT), world.task(&TASKS[0])] {
+    for from in [world.node(CLIENT), world.task(&TASKS[0])] {
         eventually("another address answers", || ask(from.clone(), open, 80, false).is_some());
         assert_eq!(ask(from, closed, 80, false), None);
     }

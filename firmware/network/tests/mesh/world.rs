@@ -12,7 +12,7 @@ use std::{
 };
 
 use bramble_cluster::{
-    Address, Attachment, ContainerId, Generation, LanInterface, MappedBoard, MappedEndpoint,
+    Address, Attachment, ContainerId, Generation, LanInterface, MappedNode, MappedEndpoint,
     MappedNetwork, MappedTask, NetworkDriver, NetworkId, NetworkMap, NodeId, PortConfig,
     PortProtocol, PublishMode, ServiceId, Slot, Subnet, TaskId, Version,
 };
@@ -39,7 +39,7 @@ pub(crate) const LAN_NETWORK: NetworkId = NetworkId::from_random(4);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Placed {
     pub(crate) number: u8,
-    pub(crate) board: u8,
+    pub(crate) node: u8,
     pub(crate) service: u128,
     pub(crate) network: NetworkId,
 }
@@ -47,15 +47,15 @@ pub(crate) struct Placed {
 pub(crate) struct World {
     directory: tempfile::TempDir,
     segment: Segment,
-    boards: Vec<(oneshot::Sender<()>, JoinHandle<()>)>,
+    nodes: Vec<(oneshot::Sender<()>, JoinHandle<()>)>,
     map: watch::Sender<Arc<NetworkMap>>,
     silent: watch::Sender<BTreeSet<NodeId>>,
     /// The floating IP's health warning.
     pub(crate) problem: watch::Sender<Option<String>>,
 }
 
-pub(crate) fn node(board: u8) -> NodeId {
-    NodeId::from_random(board.into())
+pub(crate) fn node(node: u8) -> NodeId {
+    NodeId::from_random(node.into())
 }
 
 fn subnet(network: NetworkId) -> Subnet {
@@ -103,12 +103,12 @@ pub(crate) fn virtual_address(network: NetworkId) -> IpAddr {
 }
 
 impl World {
-    /// Nodes 1 to `boards`, and their tasks. Service 1 is published on TCP and UDP port 8080.
-    pub(crate) async fn new(boards: u8, tasks: &[Placed]) -> Self {
+    /// Nodes 1 to `nodes`, and their tasks. Service 1 is published on TCP and UDP port 8080.
+    pub(crate) async fn new(nodes: u8, tasks: &[Placed]) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let segment = Segment::new(&directory.path().join("net"), LAN);
         segment.create().await.expect("creating network namespaces requires root");
-        for number in (1..=boards).chain([CLIENT]) {
+        for number in (1..=nodes).chain([CLIENT]) {
             segment.attach(number).await.expect("the node is attached to the switch");
             let address = format!("{}/64", lan6(number));
             let mut command = std::process::Command::new("ip");
@@ -119,17 +119,17 @@ impl World {
         }
         let (map, silent) = (watch::Sender::new(Arc::default()), watch::Sender::default());
         let problem = watch::Sender::default();
-        let mut world = Self { directory, segment, boards: Vec::new(), map, silent, problem };
-        world.set_tasks(boards, tasks);
-        for board in 1..=boards {
-            let own = tasks.iter().filter(|task| task.board == board).copied().collect();
-            world.start(board, own);
+        let mut world = Self { directory, segment, nodes: Vec::new(), map, silent, problem };
+        world.set_tasks(nodes, tasks);
+        for node in 1..=nodes {
+            let own = tasks.iter().filter(|task| task.node == node).copied().collect();
+            world.start(node, own);
         }
         world
     }
 
-    pub(crate) fn set_tasks(&self, boards: u8, tasks: &[Placed]) {
-        self.map.send_replace(Arc::new(map(&self.segment, boards, tasks)));
+    pub(crate) fn set_tasks(&self, nodes: u8, tasks: &[Placed]) {
+        self.map.send_replace(Arc::new(map(&self.segment, nodes, tasks)));
     }
 
     pub(crate) fn change_map(&self, change: impl FnOnce(&mut NetworkMap)) {
@@ -147,7 +147,7 @@ impl World {
             let number = u8::try_from(*number).expect("the number fits");
             self.ip(number, &["-o", "addr"]).contains("bramble-shared")
         };
-        (1..=self.boards.len()).filter(has_it).collect()
+        (1..=self.nodes.len()).filter(has_it).collect()
     }
 
     /// Pulls a node's cable, or plugs it in again.
@@ -155,13 +155,13 @@ impl World {
         self.segment.set_cable(number, is_plugged_in).await.expect("the link state changes");
     }
 
-    pub(crate) fn set_silent(&self, boards: &[u8]) {
-        self.silent.send_replace(boards.iter().map(|board| node(*board)).collect());
+    pub(crate) fn set_silent(&self, nodes: &[u8]) {
+        self.silent.send_replace(nodes.iter().map(|member| node(*member)).collect());
     }
 
-    fn start(&mut self, board: u8, tasks: Vec<Placed>) {
-        let namespace = self.board(board);
-        let directory = self.directory.path().join(format!("containers-{board}"));
+    fn start(&mut self, member: u8, tasks: Vec<Placed>) {
+        let namespace = self.node(member);
+        let directory = self.directory.path().join(format!("containers-{member}"));
         let links = ContainerLinks::new(directory.clone());
         let problem = self.problem.clone();
         let (map, silent) = (self.map.subscribe(), self.silent.subscribe());
@@ -181,7 +181,7 @@ impl World {
                     serve(task.number, path.expect("a container is linked"));
                 }
                 ready.send(()).expect("the receiver is open");
-                let shared = share_address(node(board), map.clone(), problem);
+                let shared = share_address(node(member), map.clone(), problem);
                 let (containers, keys) = (links.subscribe(), TunnelKeys::default());
                 let inputs = MeshInputs {
                     map,
@@ -192,7 +192,7 @@ impl World {
                     proxy_dir: None,
                 };
                 tokio::select! {
-                    never = mesh::run(node(board), inputs) => match never {},
+                    never = mesh::run(node(member), inputs) => match never {},
                     never = shared => match never {},
                     _ = stopped => {}
                 }
@@ -200,7 +200,7 @@ impl World {
             });
         });
         is_ready.recv().expect("the node starts");
-        self.boards.push((stop, thread));
+        self.nodes.push((stop, thread));
     }
 
     /// Runs `ip` on a node and returns its output.
@@ -213,19 +213,19 @@ impl World {
         let mut command = std::process::Command::new(program);
         command.args(arguments).stdout(std::process::Stdio::piped());
         let output =
-            namespace::spawn_path(self.board(number), command).expect("the command starts");
+            namespace::spawn_path(self.node(number), command).expect("the command starts");
         let output = output.wait_with_output().expect("the command exits").stdout;
         String::from_utf8_lossy(&output).into_owned()
     }
 
     /// The network namespace of a node, or of the client.
-    pub(crate) fn board(&self, number: u8) -> PathBuf {
+    pub(crate) fn node(&self, number: u8) -> PathBuf {
         self.directory.path().join("net").join(number.to_string())
     }
 
     /// The network namespace of a task's container.
     pub(crate) fn task(&self, task: &Placed) -> PathBuf {
-        let directory = self.directory.path().join(format!("containers-{}", task.board));
+        let directory = self.directory.path().join(format!("containers-{}", task.node));
         directory.join(container(task.number).to_string())
     }
 
@@ -237,7 +237,7 @@ impl World {
     /// Stops the nodes and returns any network state that they leaked.
     pub(crate) fn end(self) -> Vec<String> {
         let mut left = Vec::new();
-        for (index, (stop, thread)) in self.boards.into_iter().enumerate() {
+        for (index, (stop, thread)) in self.nodes.into_iter().enumerate() {
             drop(stop);
             thread.join().expect("the node stops");
             let namespace = self.directory.path().join("net").join((index + 1).to_string());
@@ -301,7 +301,7 @@ fn lan_interface(task: &Placed) -> Option<LanInterface> {
     })
 }
 
-fn map(segment: &Segment, boards: u8, tasks: &[Placed]) -> NetworkMap {
+fn map(segment: &Segment, nodes: u8, tasks: &[Placed]) -> NetworkMap {
     let network = |id: NetworkId| MappedNetwork {
         name: format!("network-{}", id.bits()),
         subnets: [subnet(id)].into_iter().chain((id == BACK).then(subnet6)).collect(),
@@ -309,7 +309,7 @@ fn map(segment: &Segment, boards: u8, tasks: &[Placed]) -> NetworkMap {
         is_encrypted: false,
         driver: if id == LAN_NETWORK { NetworkDriver::Macvlan } else { NetworkDriver::Mesh },
     };
-    let board = |number: u8| MappedBoard {
+    let member = |number: u8| MappedNode {
         hostname: format!("board{number}"),
         addresses: vec![
             SocketAddr::new(segment.address(number).into(), 7420),
@@ -339,7 +339,7 @@ fn map(segment: &Segment, boards: u8, tasks: &[Placed]) -> NetworkMap {
     let task = |task: &Placed| MappedTask {
         service: service(task.service),
         slot: Slot::Replica(task.number.into()),
-        node: node(task.board),
+        node: node(task.node),
         addresses: places(task)
             .iter()
             .map(|it| Address { network: it.network, ip: it.ip })
@@ -350,7 +350,7 @@ fn map(segment: &Segment, boards: u8, tasks: &[Placed]) -> NetworkMap {
     };
     NetworkMap {
         generation: Generation { term: 1, version: Version(1) },
-        boards: (1..=boards).map(|number| (node(number), board(number))).collect(),
+        nodes: (1..=nodes).map(|number| (node(number), member(number))).collect(),
         tasks: tasks.iter().map(|it| (TaskId::from_random(it.number.into()), task(it))).collect(),
         networks: [INGRESS, BACK, OTHER, LAN_NETWORK].map(|id| (id, network(id))).into(),
         endpoints: BTreeMap::from([(service(1), endpoint)]),

@@ -9,7 +9,7 @@ use std::{
 
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::board::{Helper, in_namespace};
+use crate::test_node::{Helper, in_namespace};
 
 /// The server's configuration.
 #[derive(Debug, Clone)]

@@ -3,7 +3,7 @@
 
 #![expect(clippy::tests_outside_test_module, reason = "this file contains only tests")]
 
-mod board;
+mod test_node;
 mod dhcp_server;
 mod outages;
 
@@ -17,7 +17,7 @@ use bramble_network::uplink::{Method, Origin, Settings};
 
 use nlink::{Ipv4Address, Route, netlink::Connection};
 
-use board::{Network, has};
+use test_node::{Network, has};
 use dhcp_server::{DhcpServer, Policy};
 
 fn run(network: &Network, number: u8, line: &str) -> bool {
@@ -38,12 +38,12 @@ async fn dhcp_assigns_an_address_and_its_options() {
     let server_address = network.segment.address(2);
     let first = network.segment.address(50);
     let server = DhcpServer::start(&network.namespace(2), "eth0", server_address, policy(first));
-    let mut board = network.start(network.settings());
+    let mut node = network.start(network.settings());
 
-    let took = board.wait(5, |status| has(status, first, Origin::Dhcp)).await;
+    let took = node.wait(5, |status| has(status, first, Origin::Dhcp)).await;
     assert!(took < Duration::from_secs(2), "{took:?}");
-    board.wait(1, |status| status.gateway == Some(server_address)).await;
-    let status = board.status();
+    node.wait(1, |status| status.gateway == Some(server_address)).await;
+    let status = node.status();
     assert_eq!(status.problems, Vec::<String>::new());
     assert_eq!(status.interface.as_deref(), Some("eth0"));
     assert_eq!(status.time_servers, [IpAddr::V4(server_address)]);
@@ -55,33 +55,33 @@ async fn dhcp_assigns_an_address_and_its_options() {
 
     // Renewals keep the address beyond the first lease time.
     tokio::time::sleep(Duration::from_secs(9)).await;
-    assert!(has(&board.status(), first, Origin::Dhcp));
+    assert!(has(&node.status(), first, Origin::Dhcp));
     assert!(server.heard().iter().any(|heard| heard.kind == 3 && heard.has == first));
 
     // The server switches to another address at the next renewal.
     let second = network.segment.address(60);
     server.change(|policy| policy.address = second);
-    board.wait(6, |status| has(status, second, Origin::Dhcp)).await;
+    node.wait(6, |status| has(status, second, Origin::Dhcp)).await;
     assert!(run(&network, 1, "ip route get 192.0.2.1"), "the default route is restored");
 }
 
 #[tokio::test]
 async fn a_link_local_address_is_used_until_a_dhcp_server_appears() {
     let network = Network::new([10, 67, 102, 0].into()).await;
-    let mut board = network.start(network.settings());
-    let took = board
+    let mut node = network.start(network.settings());
+    let took = node
         .wait(14, |status| {
             status.addresses.iter().any(|address| address.origin == Origin::LinkLocal)
         })
         .await;
     assert!(took > Duration::from_secs(4), "servers were given time: {took:?}");
-    let IpAddr::V4(chosen) = board.status().addresses[0].address else { panic!("an IPv4 address") };
+    let IpAddr::V4(chosen) = node.status().addresses[0].address else { panic!("an IPv4 address") };
     assert!(chosen.is_link_local());
 
     let leased = network.segment.address(70);
     let server_address = network.segment.address(2);
     let _server = DhcpServer::start(&network.namespace(2), "eth0", server_address, policy(leased));
-    board.wait(35, |status| has(status, leased, Origin::Dhcp)).await;
+    node.wait(35, |status| has(status, leased, Origin::Dhcp)).await;
 }
 
 #[tokio::test]
@@ -91,8 +91,8 @@ async fn a_static_address_holds_without_a_server() {
     let gateway = network.segment.address(2);
     let method = Method::Static { address, prefix: 24, gateway: Some(gateway) };
     let dns = vec!["2001:db8::53".parse().expect("an address")];
-    let mut board = network.start(Settings { method, dns, ..network.settings() });
-    let took = board.wait(3, |status| has(status, address, Origin::Static)).await;
+    let mut node = network.start(Settings { method, dns, ..network.settings() });
+    let took = node.wait(3, |status| has(status, address, Origin::Static)).await;
     assert!(took < Duration::from_secs(1), "{took:?}");
     assert!(run(&network, 1, &format!("ping -c1 -W1 -q {gateway}")), "the gateway is reachable");
     assert!(run(&network, 1, "ip route get 192.0.2.1"), "a default route exists");
@@ -109,40 +109,40 @@ async fn a_rejected_address_restarts_dhcp_discovery() {
     lazy.lease_s = 3600;
     lazy.renew_s = 1800;
     let server = DhcpServer::start(&network.namespace(2), "eth0", server_address, lazy);
-    let mut board = network.start(network.settings());
-    board.wait(5, |status| has(status, first, Origin::Dhcp)).await;
+    let mut node = network.start(network.settings());
+    node.wait(5, |status| has(status, first, Origin::Dhcp)).await;
 
     // Without a carrier, the status lists no address.
     network.segment.set_cable(1, false).await.expect("a cable is pulled");
-    board.wait(3, |status| status.addresses.is_empty()).await;
+    node.wait(3, |status| status.addresses.is_empty()).await;
     // The carrier returns within the lease time, and the address is confirmed.
     network.segment.set_cable(1, true).await.expect("a cable is plugged in");
-    let took = board.wait(5, |status| has(status, first, Origin::Dhcp)).await;
+    let took = node.wait(5, |status| has(status, first, Origin::Dhcp)).await;
     assert!(took < Duration::from_secs(3), "{took:?}");
 
     // On a network that rejects the old address, the node gets a new one immediately.
     let second = network.segment.address(60);
     network.segment.set_cable(1, false).await.expect("a cable is pulled");
-    board.wait(3, |status| status.addresses.is_empty()).await;
+    node.wait(3, |status| status.addresses.is_empty()).await;
     server.change(|policy| {
         policy.address = second;
         policy.refuses = true;
     });
     network.segment.set_cable(1, true).await.expect("a cable is plugged in");
-    board.wait(8, |status| has(status, second, Origin::Dhcp)).await;
+    node.wait(8, |status| has(status, second, Origin::Dhcp)).await;
 }
 
 #[tokio::test]
 async fn a_vlan_that_the_kernel_rejects_is_a_health_warning() {
     let network = Network::new([10, 67, 105, 0].into()).await;
     // The ID is reserved, so kernels with VLAN support reject it too.
-    let mut board = network.start(Settings { vlan: Some(4095), ..network.settings() });
+    let mut node = network.start(Settings { vlan: Some(4095), ..network.settings() });
     let is_warning = |text: &String| text.starts_with("cannot create eth0.4095 for VLAN 4095");
-    board.wait(3, |status| status.problems.iter().any(is_warning)).await;
+    node.wait(3, |status| status.problems.iter().any(is_warning)).await;
 }
 
 #[tokio::test]
-async fn a_board_can_live_on_a_vlan() {
+async fn a_node_can_live_on_a_vlan() {
     let network = Network::new([10, 67, 105, 0].into()).await;
     let is_supported = run(&network, 2, "ip link add link eth0 name eth0.10 type vlan id 10");
     assert!(is_supported, "this test needs a kernel with 802.1Q support");
@@ -152,9 +152,9 @@ async fn a_board_can_live_on_a_vlan() {
     let leased = Ipv4Addr::new(10, 77, 10, 50);
     let _server =
         DhcpServer::start(&network.namespace(2), "eth0.10", server_address, policy(leased));
-    let mut board = network.start(Settings { vlan: Some(10), ..network.settings() });
-    board.wait(5, |status| has(status, leased, Origin::Dhcp)).await;
-    assert_eq!(board.status().interface.as_deref(), Some("eth0.10"));
+    let mut node = network.start(Settings { vlan: Some(10), ..network.settings() });
+    node.wait(5, |status| has(status, leased, Origin::Dhcp)).await;
+    assert_eq!(node.status().interface.as_deref(), Some("eth0.10"));
     assert!(run(&network, 1, &format!("ping -c1 -W1 -q {server_address}")));
 }
 
@@ -163,11 +163,11 @@ async fn an_address_conflict_is_reported() {
     let network = Network::new([10, 67, 106, 0].into()).await;
     let address = network.segment.address(2);
     let method = Method::Static { address, prefix: 24, gateway: None };
-    let mut board = network.start(Settings { method, ..network.settings() });
-    board.wait(3, |status| has(status, address, Origin::Static)).await;
+    let mut node = network.start(Settings { method, ..network.settings() });
+    node.wait(3, |status| has(status, address, Origin::Static)).await;
     // The other device's ARP request reveals the conflict.
     run(&network, 2, "ping -c1 -W1 -q 10.67.106.200");
-    board
+    node
         .wait(5, |status| status.problems.iter().any(|text| text.contains("address conflict")))
         .await;
 }
@@ -179,11 +179,11 @@ async fn a_missing_interface_is_reported_and_used_when_it_appears() {
     assert!(run(&network, 1, "ip link set eth0 name away"));
     let address = network.segment.address(90);
     let method = Method::Static { address, prefix: 24, gateway: None };
-    let mut board = network.start(Settings { method, ..network.settings() });
-    board.wait(3, |status| status.problems.iter().any(|text| text.contains("\"eth0\""))).await;
+    let mut node = network.start(Settings { method, ..network.settings() });
+    node.wait(3, |status| status.problems.iter().any(|text| text.contains("\"eth0\""))).await;
     assert!(run(&network, 1, "ip link set away name eth0"));
-    board.wait(3, |status| has(status, address, Origin::Static)).await;
-    assert_eq!(board.status().problems, Vec::<String>::new());
+    node.wait(3, |status| has(status, address, Origin::Static)).await;
+    assert_eq!(node.status().problems, Vec::<String>::new());
 }
 
 #[tokio::test]
@@ -194,12 +194,12 @@ async fn the_floating_ip_is_neither_removed_nor_reported_as_a_node_address() {
     let address = Ipv4Address::new("eth0", shared, 32).label("bramble-shared");
     kernel.add_address(address).await.expect("it is free");
     let method = Method::Static { address: own, prefix: 24, gateway: None };
-    let mut board = network.start(Settings { method, ..network.settings() });
+    let mut node = network.start(Settings { method, ..network.settings() });
     let is_alone = |status: &bramble_network::uplink::Status| {
         let v4 = status.addresses.iter().filter(|address| address.address.is_ipv4());
         has(status, own, Origin::Static) && v4.count() == 1
     };
-    board.wait(5, is_alone).await;
+    node.wait(5, is_alone).await;
     let addresses = kernel.get_addresses().await.expect("the kernel answers");
     let ours = addresses.iter().filter_map(|it| it.primary_address());
     let ours: Vec<&IpAddr> = ours.filter(|it| it.is_ipv4() && !it.is_loopback()).collect();

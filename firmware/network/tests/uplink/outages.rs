@@ -10,7 +10,7 @@ use bramble_network::uplink::{Method, Origin, Settings};
 use tokio::time::sleep;
 
 use crate::{
-    board::{Network, has, in_namespace},
+    test_node::{Network, has, in_namespace},
     dhcp_server::{DhcpServer, Policy},
     run,
 };

@@ -98,7 +98,7 @@ impl Sensitive {
     }
 
     pub(super) fn add_network_map(&mut self, map: &NetworkMap) {
-        self.names.extend(map.boards.values().map(|node| node.hostname.clone()));
+        self.names.extend(map.nodes.values().map(|node| node.hostname.clone()));
         self.add_settings(&map.settings);
         self.names.extend(map.services.values().cloned());
         map.volumes.values().for_each(|volume| self.add_labels(&volume.copy.labels));

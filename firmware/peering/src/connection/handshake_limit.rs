@@ -192,8 +192,8 @@ mod tests {
                     .expect("a member's address is not throttled")
             })
             .collect();
-        let board = limit.permit(source(1), Origin::Member, now).expect("the same");
-        assert!(has_lost(&container[0]) && !has_lost(&container[1]) && !has_lost(&board));
+        let node = limit.permit(source(1), Origin::Member, now).expect("the same");
+        assert!(has_lost(&container[0]) && !has_lost(&container[1]) && !has_lost(&node));
     }
 
     #[test]
@@ -202,12 +202,12 @@ mod tests {
         let strangers: Vec<_> =
             (0..1_000).filter_map(|number| anybody(&limit, 1 + number % 45, now)).collect();
         assert_eq!(limit.lock().pending(), PENDING);
-        let board = anybody(&limit, 99, now).expect("a new source always gets a permit");
+        let node = anybody(&limit, 99, now).expect("a new source always gets a permit");
         let more: Vec<_> =
             (0..1_000).filter_map(|number| anybody(&limit, 1 + number % 45, now)).collect();
-        assert!(!has_lost(&board), "sources with more permits are evicted first");
+        assert!(!has_lost(&node), "sources with more permits are evicted first");
         assert_eq!(limit.lock().pending(), PENDING);
-        drop((board, strangers, more));
+        drop((node, strangers, more));
         assert_eq!(limit.lock().pending(), 0, "all permits are released");
     }
 

@@ -135,7 +135,7 @@ mod tests {
 
     use super::*;
 
-    fn board(id: u128, key: u8) -> NodeAdmission {
+    fn node(id: u128, key: u8) -> NodeAdmission {
         let description =
             NodeDescription { hostname: "pi-4\u{1b}\n".to_owned(), ..Default::default() };
         let (id, key) = (NodeId::from_random(id), Digest::from_bytes([key; 32]));
@@ -148,22 +148,22 @@ mod tests {
 
     #[test]
     fn approval_is_bound_to_one_key_and_expires() {
-        let (mut all, now, pi) = (PendingNodes::default(), Instant::now(), board(1, 1));
+        let (mut all, now, pi) = (PendingNodes::default(), Instant::now(), node(1, 1));
         assert!(!all.consent(pi.key, "", now), "a node must ask first");
         assert!(all.ask(&pi, at(1), now).is_err() && all.ask(&pi, at(1), now).is_err());
         assert_eq!(all.list(now)[0].hostname, "pi-4");
         assert!(all.consent(pi.key, "", now));
-        assert!(all.ask(&board(1, 2), at(2), now).is_err(), "the same name and id are not enough");
+        assert!(all.ask(&node(1, 2), at(2), now).is_err(), "the same name and id are not enough");
         assert!(all.ask(&pi, at(1), now).is_ok());
         assert!(all.ask(&pi, at(1), now + FORGOTTEN_AFTER).is_err());
     }
 
     #[test]
     fn hardware_is_bounded_text_and_an_older_release_is_not_asked_to_blink() {
-        let (mut all, now, mut new) = (PendingNodes::default(), Instant::now(), board(1, 1));
+        let (mut all, now, mut new) = (PendingNodes::default(), Instant::now(), node(1, 1));
         new.description.engine_labels.insert(MAC_LABEL.to_owned(), "\u{202e}a\r".repeat(99));
         for (node, host, answer) in
-            [(new, 1, JoinRefusal::Blink), (board(2, 2), 2, JoinRefusal::Waiting)]
+            [(new, 1, JoinRefusal::Blink), (node(2, 2), 2, JoinRefusal::Waiting)]
         {
             all.ask(&node, at(host), now).unwrap_err();
             all.blink(node.key);
@@ -176,10 +176,10 @@ mod tests {
     #[test]
     fn each_address_gets_one_entry_and_evicts_no_other() {
         let (mut all, now) = (PendingNodes::default(), Instant::now());
-        all.ask(&board(1, 1), at(1), now).unwrap_err();
-        assert!(!(2..200).any(|key| all.ask(&board(2, key), at(2), now).is_ok()));
+        all.ask(&node(1, 1), at(1), now).unwrap_err();
+        assert!(!(2..200).any(|key| all.ask(&node(2, key), at(2), now).is_ok()));
         assert_eq!(all.list(now).len(), 2);
-        assert!(!(2..200).any(|key| all.ask(&board(2, key), at(key), now).is_ok()));
+        assert!(!(2..200).any(|key| all.ask(&node(2, key), at(key), now).is_ok()));
         assert_eq!((all.list(now).len(), all.list(now)[0].address), (PENDING_NODES_MAX, at(1)));
     }
 }

@@ -24,7 +24,7 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
 use crate::{
-    boards::{Board, KEY, Manager, look, soon},
+    test_nodes::{TestNode, KEY, Manager, look, soon},
     mirror::{Answer, Ask, Credential, Refusal, frame},
 };
 
@@ -148,11 +148,11 @@ async fn a_relayed_join_fails() -> anyhow::Result<()> {
         joiner.shutdown().await?;
         anyhow::Ok(())
     });
-    let board = Board::new(Some(KEY)).await?;
-    let joined = board.peering.join(&posed).await;
+    let node = TestNode::new(Some(KEY)).await?;
+    let joined = node.peering.join(&posed).await;
     assert!(is_not_proven(&joined), "{joined:?}");
     soon("the machine", between).await??;
-    assert!(!board.is_member());
+    assert!(!node.is_member());
     assert!(manager.asked().is_empty(), "the request reached the manager");
 
     // The captured traffic contains neither the key nor a reusable proof.
@@ -174,14 +174,14 @@ async fn a_replayed_proof_is_rejected() -> anyhow::Result<()> {
     // because it verifies the CA first.
     let impostor = Impostor::new().await?;
     let posed = impostor.poses_as(&manager.peer())?;
-    let victim = Board::new(Some(KEY)).await?;
+    let victim = TestNode::new(Some(KEY)).await?;
     let addresses = posed.addresses.clone();
     let tricked = tokio::spawn(async move { victim.peering.join(&posed).await });
     let mut caught = impostor.accept().await?;
     let question = postcard::from_bytes::<Ask>(&read_frame(&mut caught).await?)?;
     drop(caught);
     assert!(tricked.await?.is_err());
-    let careful = Board::new(None).await?;
+    let careful = TestNode::new(None).await?;
     let addresses_of_impostor = addresses.clone();
     let waiting = tokio::spawn(async move { impostor.accept().await });
     let joined = careful.peering.join_with_token(&secrets.worker, &addresses_of_impostor).await;
@@ -216,7 +216,7 @@ async fn an_admission_without_proof_of_the_key_is_rejected() -> anyhow::Result<(
     let impostor = Impostor::new().await?;
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let cluster = look(&manager.ledger, |book| book.cluster.clone());
-    let board = Board::new(Some(KEY)).await?;
+    let member = TestNode::new(Some(KEY)).await?;
     // The impostor offers a certificate from the real CA and reflects the proof.
     let authority = bramble_peering::authority::Authority::load(&cluster.authority)?;
     let peer = impostor.poses_as(&manager.peer())?;
@@ -253,11 +253,11 @@ async fn an_admission_without_proof_of_the_key_is_rejected() -> anyhow::Result<(
         anyhow::Ok(())
     });
     for _ in 0..2 {
-        let joined = board.peering.join(&peer).await;
+        let joined = member.peering.join(&peer).await;
         assert!(joined.is_err(), "{joined:?}");
-        assert!(!board.is_member());
+        assert!(!member.is_member());
     }
-    let joined = board.peering.join(&peer).await;
+    let joined = member.peering.join(&peer).await;
     assert!(matches!(joined, Err(JoinError::NotProven { .. })), "{joined:?}");
     soon("the impostor", lying).await??;
     Ok(())

@@ -8,23 +8,23 @@ use bramble_peering::{
 };
 use tokio::io::AsyncReadExt;
 
-use crate::boards::{Board, KEY, Manager, OTHER_KEY, look, send, soon};
+use crate::test_nodes::{TestNode, KEY, Manager, OTHER_KEY, look, send, soon};
 
 #[tokio::test]
 async fn a_node_with_the_key_joins_and_connects_both_ways() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let board = manager.joined_by(KEY).await?;
-    assert!(board.is_member());
-    assert_eq!(manager.asked(), [(board.id(), JoinMethod::Key)]);
-    let description = board.peering.description();
-    assert_eq!(description.addresses, [board.peering.listen_address()]);
-    assert_eq!(board.peering.directory().managers(), [manager.peer()]);
+    let node = manager.joined_by(KEY).await?;
+    assert!(node.is_member());
+    assert_eq!(manager.asked(), [(node.id(), JoinMethod::Key)]);
+    let description = node.peering.description();
+    assert_eq!(description.addresses, [node.peering.listen_address()]);
+    assert_eq!(node.peering.directory().managers(), [manager.peer()]);
 
     let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
     assert!(manager.peering().incoming(Protocol::Session).is_none());
-    let mut there = board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
+    let mut there = node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     let mut here = soon("the conversation", incoming.recv()).await.expect("open");
-    assert_eq!((there.peer(), here.peer()), (manager.board.id(), board.id()));
+    assert_eq!((there.peer(), here.peer()), (manager.node.id(), node.id()));
     send(&mut there, &[1]).await?;
     assert_eq!(here.read_u8().await?, 1);
     let (long, mut received) = (vec![7; 1_000_000], vec![0; 1_000_000]);
@@ -32,11 +32,11 @@ async fn a_node_with_the_key_joins_and_connects_both_ways() -> anyhow::Result<()
     assert!(received == long);
 
     // The manager learnt the node's address from the connection.
-    let mut outgoing = board.peering.incoming(Protocol::Raft).expect("not taken");
-    manager.peering().connect_to(board.id(), Protocol::Raft).await?;
+    let mut outgoing = node.peering.incoming(Protocol::Raft).expect("not taken");
+    manager.peering().connect_to(node.id(), Protocol::Raft).await?;
     assert_eq!(
         soon("the way back", outgoing.recv()).await.expect("open").peer(),
-        manager.board.id()
+        manager.node.id()
     );
     Ok(())
 }
@@ -44,23 +44,23 @@ async fn a_node_with_the_key_joins_and_connects_both_ways() -> anyhow::Result<()
 #[tokio::test]
 async fn membership_survives_a_restart() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let board = manager.joined_by(KEY).await?;
-    let (id, membership) = (board.id(), board.peering.membership().borrow().clone());
-    let board = Board::on(board.off().await, Some(KEY)).await?;
-    assert_eq!(board.id(), id);
-    assert_eq!(*board.peering.membership().borrow(), membership);
+    let node = manager.joined_by(KEY).await?;
+    let (id, membership) = (node.id(), node.peering.membership().borrow().clone());
+    let node = TestNode::on(node.off().await, Some(KEY)).await?;
+    assert_eq!(node.id(), id);
+    assert_eq!(*node.peering.membership().borrow(), membership);
     // The manager list survives too.
-    assert_eq!(board.peering.directory().managers(), [manager.peer()]);
+    assert_eq!(node.peering.directory().managers(), [manager.peer()]);
     let _incoming = manager.peering().incoming(Protocol::Session);
-    board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
+    node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     Ok(())
 }
 
 #[tokio::test]
 async fn a_node_with_another_key_never_joins() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let stranger = Board::new(Some(OTHER_KEY)).await?;
-    let keyless = Board::new(None).await?;
+    let stranger = TestNode::new(Some(OTHER_KEY)).await?;
+    let keyless = TestNode::new(None).await?;
     for _ in 0..5 {
         let refused = stranger.peering.join(&manager.peer()).await;
         let Err(JoinError::Refused { refusal: JoinRefusal::NotProven, .. }) = refused else {
@@ -77,7 +77,7 @@ async fn a_node_with_another_key_never_joins() -> anyhow::Result<()> {
 #[tokio::test]
 async fn repeated_wrong_keys_are_throttled() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let stranger = Board::new(Some(OTHER_KEY)).await?;
+    let stranger = TestNode::new(Some(OTHER_KEY)).await?;
     let mut refusals = 0;
     for _ in 0..60 {
         let refused = stranger.peering.join(&manager.peer()).await;
@@ -102,7 +102,7 @@ async fn a_token_admits_a_node_with_its_role() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(None).await?;
     let tokens = look(&manager.ledger, |book| JoinTokens::of(&book.cluster));
     let addresses = [manager.peering().listen_address()];
-    let (worker, other) = (Board::new(None).await?, Board::new(Some(KEY)).await?);
+    let (worker, other) = (TestNode::new(None).await?, TestNode::new(Some(KEY)).await?);
     // Round-trip through text, as a user would.
     let token: JoinToken = tokens.worker.to_string().parse()?;
     worker.peering.join_with_token(&token, &addresses).await?;
@@ -131,15 +131,15 @@ async fn a_rotated_token_is_refused() -> anyhow::Result<()> {
     });
     assert_eq!(old.manager, new.manager);
     let addresses = [manager.peering().listen_address()];
-    let board = Board::new(None).await?;
-    let refused = board.peering.join_with_token(&old.worker, &addresses).await;
+    let node = TestNode::new(None).await?;
+    let refused = node.peering.join_with_token(&old.worker, &addresses).await;
     let is_refused =
         matches!(refused, Err(JoinError::Refused { refusal: JoinRefusal::NotProven, .. }));
     assert!(is_refused, "{refused:?}");
-    assert!(!board.is_member());
+    assert!(!node.is_member());
     // The other role's token and the new token are valid.
-    Board::new(None).await?.peering.join_with_token(&old.manager, &addresses).await?;
-    board.peering.join_with_token(&new.worker, &addresses).await?;
+    TestNode::new(None).await?.peering.join_with_token(&old.manager, &addresses).await?;
+    node.peering.join_with_token(&new.worker, &addresses).await?;
     Ok(())
 }
 
@@ -147,12 +147,12 @@ async fn a_rotated_token_is_refused() -> anyhow::Result<()> {
 async fn a_token_is_not_presented_to_another_cluster() -> anyhow::Result<()> {
     let (manager, other) = (Manager::bootstrap(None).await?, Manager::bootstrap(None).await?);
     let token = look(&other.ledger, |book| JoinTokens::of(&book.cluster)).worker;
-    let board = Board::new(None).await?;
+    let node = TestNode::new(None).await?;
     let addresses = [manager.peering().listen_address()];
-    let refused = board.peering.join_with_token(&token, &addresses).await;
+    let refused = node.peering.join_with_token(&token, &addresses).await;
     assert!(refused.as_ref().is_err_and(JoinError::is_of_another_cluster), "{refused:?}");
-    assert!(!board.is_member());
-    let nobody = board.peering.join_with_token(&token, &["127.0.0.1:1".parse()?]).await;
+    assert!(!node.is_member());
+    let nobody = node.peering.join_with_token(&token, &["127.0.0.1:1".parse()?]).await;
     assert!(nobody.as_ref().is_err_and(|error| !error.is_of_another_cluster()), "{nobody:?}");
     Ok(())
 }
@@ -161,11 +161,11 @@ async fn a_token_is_not_presented_to_another_cluster() -> anyhow::Result<()> {
 async fn a_worker_redirects_to_the_managers() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let worker = manager.joined_by(KEY).await?;
-    let board = Board::new(Some(KEY)).await?;
-    board.peering.join(&worker.peer()).await?;
-    assert!(board.is_member());
+    let node = TestNode::new(Some(KEY)).await?;
+    node.peering.join(&worker.peer()).await?;
+    assert!(node.is_member());
     // A node with the wrong key gets no redirect.
-    let stranger = Board::new(Some(OTHER_KEY)).await?;
+    let stranger = TestNode::new(Some(OTHER_KEY)).await?;
     let refused = stranger.peering.join(&worker.peer()).await;
     let is_refused =
         matches!(refused, Err(JoinError::Refused { refusal: JoinRefusal::NotProven, .. }));
@@ -173,7 +173,7 @@ async fn a_worker_redirects_to_the_managers() -> anyhow::Result<()> {
     // A worker knows no join secrets.
     let token = look(&manager.ledger, |book| JoinTokens::of(&book.cluster)).worker;
     let addresses = [worker.peering.listen_address()];
-    let refused = Board::new(None).await?.peering.join_with_token(&token, &addresses).await;
+    let refused = TestNode::new(None).await?.peering.join_with_token(&token, &addresses).await;
     let is_refused =
         matches!(refused, Err(JoinError::Refused { refusal: JoinRefusal::NotManager, .. }));
     assert!(is_refused, "{refused:?}");
@@ -185,19 +185,19 @@ async fn a_worker_without_known_managers_fails_the_join() -> anyhow::Result<()> 
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let worker = manager.joined_by(KEY).await?;
     worker.peering.directory().set_managers(&[]);
-    let board = Board::new(Some(KEY)).await?;
-    let refused = board.peering.join(&worker.peer()).await;
+    let node = TestNode::new(Some(KEY)).await?;
+    let refused = node.peering.join(&worker.peer()).await;
     assert!(matches!(refused, Err(JoinError::NoManager { .. })), "{refused:?}");
     // A redirect loop terminates.
     worker.peering.directory().set_managers(&[worker.peer(), worker.peer()]);
-    let refused = soon("an end", board.peering.join(&worker.peer())).await;
+    let refused = soon("an end", node.peering.join(&worker.peer())).await;
     assert!(matches!(refused, Err(JoinError::NoManager { .. })), "{refused:?}");
     Ok(())
 }
 
 #[tokio::test]
 async fn a_node_without_a_cluster_cannot_be_joined() -> anyhow::Result<()> {
-    let (one, other) = (Board::new(Some(KEY)).await?, Board::new(Some(KEY)).await?);
+    let (one, other) = (TestNode::new(Some(KEY)).await?, TestNode::new(Some(KEY)).await?);
     let refused = one.peering.join(&other.peer()).await;
     assert!(matches!(refused, Err(JoinError::Unreachable(_))), "{refused:?}");
     let nowhere = Peer { id: NodeId::from_random(9), addresses: Vec::new() };
@@ -220,7 +220,7 @@ async fn a_cluster_merges_into_another() -> anyhow::Result<()> {
     assert_eq!(member.cluster, look(&older.ledger, |book| book.cluster.id));
     assert_eq!(member.bootstrapped_at, look(&older.ledger, |book| book.cluster.created_at));
     let _incoming = older.peering().incoming(Protocol::Session);
-    younger.peering().connect_to(older.board.id(), Protocol::Session).await?;
+    younger.peering().connect_to(older.node.id(), Protocol::Session).await?;
     Ok(())
 }
 
@@ -234,21 +234,21 @@ async fn a_merged_node_is_not_saved_as_a_manager_of_its_new_cluster() -> anyhow:
     younger.peering().directory().set_managers(&[younger.peer()]);
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     let member = younger.peering().membership().borrow().member().cloned().expect("a member");
-    assert!(member.managers.iter().all(|it| it.id != younger.board.id()), "{:?}", member.managers);
+    assert!(member.managers.iter().all(|it| it.id != younger.node.id()), "{:?}", member.managers);
     Ok(())
 }
 
 #[tokio::test]
 async fn a_node_can_rejoin_after_leaving() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let board = manager.joined_by(KEY).await?;
-    board.peering.leave()?;
-    assert!(!board.is_member());
-    let left = board.peering.connect_to(manager.board.id(), Protocol::Session).await;
+    let node = manager.joined_by(KEY).await?;
+    node.peering.leave()?;
+    assert!(!node.is_member());
+    let left = node.peering.connect_to(manager.node.id(), Protocol::Session).await;
     assert!(left.is_err());
-    let board = Board::on(board.off().await, Some(KEY)).await?;
-    assert!(!board.is_member(), "the node is still not a member after a restart");
-    board.peering.join(&manager.peer()).await?;
+    let node = TestNode::on(node.off().await, Some(KEY)).await?;
+    assert!(!node.is_member(), "the node is still not a member after a restart");
+    node.peering.join(&manager.peer()).await?;
     manager.peering().set_status(MemberStatus::default());
     Ok(())
 }
@@ -256,32 +256,32 @@ async fn a_node_can_rejoin_after_leaving() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_node_with_a_corrupt_membership_rejoins_with_the_same_identity() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let board = manager.joined_by(KEY).await?;
-    let id = board.id();
-    let directory = board.off().await;
+    let node = manager.joined_by(KEY).await?;
+    let id = node.id();
+    let directory = node.off().await;
     std::fs::write(directory.path().join("membership"), b"scribble")?;
-    let board = Board::on(directory, Some(KEY)).await?;
-    assert_eq!((board.id(), board.is_member()), (id, false));
-    board.peering.join(&manager.peer()).await?;
+    let node = TestNode::on(directory, Some(KEY)).await?;
+    assert_eq!((node.id(), node.is_member()), (id, false));
+    node.peering.join(&manager.peer()).await?;
 
     // Discarding the identity creates a new node without a membership.
-    let directory = board.off().await;
+    let directory = node.off().await;
     bramble_peering::forget_identity(directory.path())?;
-    let board = Board::on(directory, Some(KEY)).await?;
-    assert!(board.id() != id && !board.is_member());
-    board.peering.join(&manager.peer()).await?;
+    let node = TestNode::on(directory, Some(KEY)).await?;
+    assert!(node.id() != id && !node.is_member());
+    node.peering.join(&manager.peer()).await?;
     Ok(())
 }
 
 #[tokio::test]
 async fn the_manager_list_is_saved_only_when_it_changes() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let board = manager.joined_by(KEY).await?;
-    let file = board.directory.path().join("membership");
+    let node = manager.joined_by(KEY).await?;
+    let file = node.directory.path().join("membership");
     let before = std::fs::metadata(&file)?.modified()?;
-    let directory = board.peering.directory();
+    let directory = node.peering.directory();
     // An additional address causes no write.
-    directory.confirm(manager.board.id(), "10.0.0.9:7420".parse()?);
+    directory.confirm(manager.node.id(), "10.0.0.9:7420".parse()?);
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(std::fs::metadata(&file)?.modified()?, before);
     let other = Peer { id: NodeId::from_random(9), addresses: vec!["10.0.0.7:7420".parse()?] };
@@ -292,28 +292,28 @@ async fn the_manager_list_is_saved_only_when_it_changes() -> anyhow::Result<()> 
         }
     })
     .await;
-    let board = Board::on(board.off().await, Some(KEY)).await?;
-    assert!(board.peering.directory().managers().contains(&other));
+    let node = TestNode::on(node.off().await, Some(KEY)).await?;
+    assert!(node.peering.directory().managers().contains(&other));
     Ok(())
 }
 
 #[tokio::test]
 async fn a_rotated_cluster_key_is_rejected() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let board = manager.joined_by(KEY).await?;
-    for member in [manager.peering(), &board.peering] {
+    let node = manager.joined_by(KEY).await?;
+    for member in [manager.peering(), &node.peering] {
         member.set_cluster_key(OTHER_KEY);
     }
-    let (thief, newcomer) = (Board::new(Some(KEY)).await?, Board::new(Some(OTHER_KEY)).await?);
+    let (thief, newcomer) = (TestNode::new(Some(KEY)).await?, TestNode::new(Some(OTHER_KEY)).await?);
     let refused = thief.peering.join(&manager.peer()).await;
     let is_refused =
         matches!(refused, Err(JoinError::Refused { refusal: JoinRefusal::NotProven, .. }));
     assert!(is_refused, "{refused:?}");
     newcomer.peering.join(&manager.peer()).await?;
     // A restarted member uses the new key although the old one is configured.
-    let board = Board::on(board.off().await, Some(KEY)).await?;
-    board.peering.directory().set_managers(&[manager.peer()]);
-    let late = Board::new(Some(OTHER_KEY)).await?;
-    late.peering.join(&board.peer()).await?;
+    let node = TestNode::on(node.off().await, Some(KEY)).await?;
+    node.peering.directory().set_managers(&[manager.peer()]);
+    let late = TestNode::new(Some(OTHER_KEY)).await?;
+    late.peering.join(&node.peer()).await?;
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 #![cfg(test)]
 
-mod boards;
+mod test_nodes;
 mod impostors;
 mod joining;
 mod members;

@@ -15,7 +15,7 @@ use tokio::{
     net::TcpListener,
 };
 
-use crate::boards::{BUILT_AT, Board, KEY, Manager, config, eventually, look, send, soon};
+use crate::test_nodes::{BUILT_AT, TestNode, KEY, Manager, config, eventually, look, send, soon};
 
 #[tokio::test]
 async fn another_clusters_certificate_is_refused() -> anyhow::Result<()> {
@@ -48,13 +48,13 @@ fn without(node: NodeId) -> MemberList {
 #[tokio::test]
 async fn a_removed_node_is_refused() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let board = manager.joined_by(KEY).await?;
+    let node = manager.joined_by(KEY).await?;
     let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
-    let mut there = board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
+    let mut there = node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     let mut here = incoming.recv().await.expect("open");
     let waiting = tokio::spawn(async move { here.read_u8().await });
 
-    manager.peering().set_members(without(board.id()));
+    manager.peering().set_members(without(node.id()));
     // Existing connections close immediately on both sides.
     let ended = soon("the local end to close", waiting).await?;
     assert!(
@@ -64,24 +64,24 @@ async fn a_removed_node_is_refused() -> anyhow::Result<()> {
     let ended = soon("the remote end to close", there.read_u8()).await;
     assert!(ended.is_err());
     // New connections fail in both directions, with the reason.
-    let refused = board.peering.connect_to(manager.board.id(), Protocol::Session).await;
+    let refused = node.peering.connect_to(manager.node.id(), Protocol::Session).await;
     let is_told = matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::Removed, .. }));
     assert!(is_told, "{refused:?}");
-    assert!(board.peering.problems().borrow().contains(&Problem::Removed));
-    let refused = manager.peering().connect(&board.peer(), Protocol::Session).await;
+    assert!(node.peering.problems().borrow().contains(&Problem::Removed));
+    let refused = manager.peering().connect(&node.peer(), Protocol::Session).await;
     let is_told = matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::Removed, .. }));
     assert!(is_told, "{refused:?}");
     // The node cannot rejoin with the same identity either.
-    board.peering.leave()?;
-    assert!(board.peering.join(&manager.peer()).await.is_err());
+    node.peering.leave()?;
+    assert!(node.peering.join(&manager.peer()).await.is_err());
     Ok(())
 }
 
 /// Sets a node's member list to all admitted nodes except `removed`.
-fn tell_members(board: &Peering, manager: &Manager, removed: &[NodeId]) {
+fn tell_members(node: &Peering, manager: &Manager, removed: &[NodeId]) {
     let mut keys = look(&manager.ledger, |book| book.members.clone());
     keys.retain(|node, _| !removed.contains(node));
-    board.set_members(MemberList { keys, ..MemberList::default() });
+    node.set_members(MemberList { keys, ..MemberList::default() });
 }
 
 #[tokio::test]
@@ -114,7 +114,7 @@ async fn the_ca_key_does_not_grant_membership() -> anyhow::Result<()> {
     let _incoming = worker.peering.incoming(Protocol::Api);
     tell_members(&worker.peering, &manager, &[]);
     // A former manager can sign arbitrary certificates.
-    let thief = Board::new(None).await?;
+    let thief = TestNode::new(None).await?;
     thief.peering.adopt(&look(&manager.ledger, |book| book.cluster.clone()))?;
     let refused = thief.peering.connect(&worker.peer(), Protocol::Api).await;
     let is_told = matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::Unknown, .. }));
@@ -142,19 +142,19 @@ async fn a_new_nodes_connection_waits_for_the_member_list() -> anyhow::Result<()
 #[tokio::test]
 async fn a_node_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let board = manager.joined_by(KEY).await?;
-    let (id, former) = (board.id(), board.peering.listen_address());
+    let node = manager.joined_by(KEY).await?;
+    let (id, former) = (node.id(), node.peering.listen_address());
     let _sessions = manager.peering().incoming(Protocol::Session);
-    board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
+    node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     eventually("its address is known", || manager.peering().directory().addresses(id) == [former])
         .await;
 
     // The node restarts at a new address, and another host may have the old one.
-    let board = Board::on(board.off().await, Some(KEY)).await?;
-    let present = board.peering.listen_address();
+    let node = TestNode::on(node.off().await, Some(KEY)).await?;
+    let present = node.peering.listen_address();
     assert_ne!(former, present);
-    let mut incoming = board.peering.incoming(Protocol::Raft).expect("not taken");
-    board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
+    let mut incoming = node.peering.incoming(Protocol::Raft).expect("not taken");
+    node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     eventually("its new address is known", || {
         manager.peering().directory().addresses(id) == [present, former]
     })
@@ -162,7 +162,7 @@ async fn a_node_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
     manager.peering().connect_to(id, Protocol::Raft).await?;
     assert_eq!(
         soon("the call", incoming.recv()).await.map(|stream| stream.peer()),
-        Some(manager.board.id())
+        Some(manager.node.id())
     );
     Ok(())
 }
@@ -170,21 +170,21 @@ async fn a_node_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
 #[tokio::test]
 async fn dead_addresses_cost_little() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let board = manager.joined_by(KEY).await?;
+    let node = manager.joined_by(KEY).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
     // Two addresses accept connections but never respond, and one refuses them.
     let (mute, other_mute) =
         (TcpListener::bind("127.0.0.1:0").await?, TcpListener::bind("127.0.0.1:0").await?);
     let closed = TcpListener::bind("127.0.0.1:0").await?.local_addr()?;
-    let directory = board.peering.directory();
+    let directory = node.peering.directory();
     for address in [manager.peering().listen_address(), closed, other_mute.local_addr()?] {
-        directory.confirm(manager.board.id(), address);
+        directory.confirm(manager.node.id(), address);
     }
-    directory.confirm(manager.board.id(), mute.local_addr()?);
+    directory.confirm(manager.node.id(), mute.local_addr()?);
     let start = Instant::now();
-    board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
+    node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     assert!(start.elapsed() < Duration::from_millis(2_500), "{:?}", start.elapsed());
-    let confirmed = directory.addresses(manager.board.id());
+    let confirmed = directory.addresses(manager.node.id());
     assert_eq!(confirmed.first(), Some(&manager.peering().listen_address()));
     Ok(())
 }
@@ -192,17 +192,17 @@ async fn dead_addresses_cost_little() -> anyhow::Result<()> {
 #[tokio::test]
 async fn unserved_protocols_are_rejected() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let board = manager.joined_by(KEY).await?;
-    let refused = board.peering.connect_to(manager.board.id(), Protocol::Blob).await;
+    let node = manager.joined_by(KEY).await?;
+    let refused = node.peering.connect_to(manager.node.id(), Protocol::Blob).await;
     let is_told =
         matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::NotServed, .. }));
     assert!(is_told, "{refused:?}");
     let incoming = manager.peering().incoming(Protocol::Blob).expect("not taken");
-    board.peering.connect_to(manager.board.id(), Protocol::Blob).await?;
+    node.peering.connect_to(manager.node.id(), Protocol::Blob).await?;
     // Nothing drains the queue, which must stay bounded.
     let mut waiting = Vec::new();
     let refused = loop {
-        match board.peering.connect_to(manager.board.id(), Protocol::Blob).await {
+        match node.peering.connect_to(manager.node.id(), Protocol::Blob).await {
             Ok(stream) => waiting.push(stream),
             Err(error) => break error,
         }
@@ -217,35 +217,35 @@ async fn unserved_protocols_are_rejected() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_cloned_sd_card_is_detected() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let board = manager.joined_by(KEY).await?;
+    let node = manager.joined_by(KEY).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
     let copy = Arc::new(tempfile::tempdir()?);
-    for entry in std::fs::read_dir(board.directory.path())? {
+    for entry in std::fs::read_dir(node.directory.path())? {
         let entry = entry?;
         std::fs::copy(entry.path(), copy.path().join(entry.file_name()))?;
     }
-    let copy = Board::on(copy, Some(KEY)).await?;
-    assert_eq!(board.id(), copy.id());
-    let leader = manager.board.id();
-    board.peering.connect_to(leader, Protocol::Session).await?;
+    let copy = TestNode::on(copy, Some(KEY)).await?;
+    assert_eq!(node.id(), copy.id());
+    let leader = manager.node.id();
+    node.peering.connect_to(leader, Protocol::Session).await?;
     copy.peering.connect_to(leader, Protocol::Session).await?;
     // Both keep reconnecting, as sessions do, until the copy is permanently rejected.
     soon("the copy to be noticed", async {
         while copy.peering.problems().borrow().is_empty() {
-            let _ = board.peering.connect_to(leader, Protocol::Session).await;
+            let _ = node.peering.connect_to(leader, Protocol::Session).await;
             let _ = copy.peering.connect_to(leader, Protocol::Session).await;
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     })
     .await;
-    let address = board.peering.listen_address();
+    let address = node.peering.listen_address();
     assert_eq!(
         *copy.peering.problems().borrow(),
         BTreeSet::from([Problem::SameIdentity { address }])
     );
-    board.peering.connect_to(leader, Protocol::Session).await?;
+    node.peering.connect_to(leader, Protocol::Session).await?;
     assert!(copy.peering.connect_to(leader, Protocol::Session).await.is_err());
-    board.peering.connect_to(leader, Protocol::Session).await?;
+    node.peering.connect_to(leader, Protocol::Session).await?;
     Ok(())
 }
 
@@ -253,10 +253,10 @@ async fn a_cloned_sd_card_is_detected() -> anyhow::Result<()> {
 async fn a_node_reaches_itself() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
-    let mut there = manager.peering().connect_to(manager.board.id(), Protocol::Session).await?;
+    let mut there = manager.peering().connect_to(manager.node.id(), Protocol::Session).await?;
     send(&mut there, &[7]).await?;
     let mut here = soon("the call", incoming.recv()).await.expect("open");
-    assert_eq!(here.peer(), manager.board.id());
+    assert_eq!(here.peer(), manager.node.id());
     assert_eq!(here.read_u8().await?, 7);
     Ok(())
 }
@@ -265,7 +265,7 @@ async fn a_node_reaches_itself() -> anyhow::Result<()> {
 async fn a_dropped_read_loses_nothing_and_a_shutdown_ends_the_stream() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let mut incoming = manager.peering().incoming(Protocol::Api).expect("not taken");
-    let mut there = manager.peering().connect_to(manager.board.id(), Protocol::Api).await?;
+    let mut there = manager.peering().connect_to(manager.node.id(), Protocol::Api).await?;
     let mut here = incoming.recv().await.expect("open");
     let mut received = Vec::new();
     let early = tokio::time::timeout(Duration::from_millis(5), here.read_buf(&mut received)).await;
@@ -286,7 +286,7 @@ async fn a_dropped_read_loses_nothing_and_a_shutdown_ends_the_stream() -> anyhow
 #[tokio::test]
 async fn idle_untrusted_connections_do_not_block_members() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let board = manager.joined_by(KEY).await?;
+    let node = manager.joined_by(KEY).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
     let address = manager.peering().listen_address();
     let mut silent = Vec::new();
@@ -295,12 +295,12 @@ async fn idle_untrusted_connections_do_not_block_members() -> anyhow::Result<()>
         socket.bind(SocketAddr::from(([127, 0, 0, 2], 0)))?;
         silent.push(socket.connect(address).await?);
     }
-    board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
+    node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     // Garbage does not block members either.
     for stream in &mut silent {
         let _ = stream.write_all(&[0x16, 0x03, 0x01, 0xff, 0xff, 0x00]).await;
     }
-    board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
+    node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     // The accepted connections time out.
     soon("idle connections to be dropped", async {
         for stream in &mut silent {
@@ -328,18 +328,18 @@ async fn a_node_whose_clock_is_behind_joins_and_learns_the_time() -> anyhow::Res
     let mut later = config(directory.path(), Some(KEY));
     let year = Duration::from_secs(365 * 86_400);
     later.built_at = Peering::start(later.clone()).await?.clock().now() + year;
-    let board = Board { peering: Peering::start(later).await?, directory };
-    let manager = Manager::bootstrap_on(board)?;
-    let board = Board::new(Some(KEY)).await?;
-    assert!(board.peering.clock().now() < BUILT_AT + year * 20);
-    let before = board.peering.clock().now();
-    board.peering.join(&manager.peer()).await?;
-    assert!(board.peering.clock().now().since(before) > year / 2);
+    let node = TestNode { peering: Peering::start(later).await?, directory };
+    let manager = Manager::bootstrap_on(node)?;
+    let node = TestNode::new(Some(KEY)).await?;
+    assert!(node.peering.clock().now() < BUILT_AT + year * 20);
+    let before = node.peering.clock().now();
+    node.peering.join(&manager.peer()).await?;
+    assert!(node.peering.clock().now().since(before) > year / 2);
     let _incoming = manager.peering().incoming(Protocol::Session);
-    board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
+    node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     // The time survives a restart.
-    let told = board.peering.clock().now();
-    let board = Board::on(board.off().await, Some(KEY)).await?;
-    assert!(board.peering.clock().now() >= told);
+    let told = node.peering.clock().now();
+    let node = TestNode::on(node.off().await, Some(KEY)).await?;
+    assert!(node.peering.clock().now() >= told);
     Ok(())
 }

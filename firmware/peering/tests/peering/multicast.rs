@@ -12,7 +12,7 @@ use mdns_sd::{HostnameResolutionEvent, ServiceDaemon};
 use tokio::io::AsyncReadExt;
 
 use crate::{
-    boards::{Board, KEY, Manager, OTHER_KEY, eventually, look, send, soon},
+    test_nodes::{TestNode, KEY, Manager, OTHER_KEY, eventually, look, send, soon},
     segment::{Segment, Station, address},
 };
 
@@ -28,7 +28,7 @@ fn at(number: u8) -> SocketAddr {
 async fn found_cluster(station: &Station) -> Manager {
     let directory = station.directory.clone();
     let bootstrapped =
-        station.on(|peering| async move { Manager::bootstrap_on(Board { peering, directory }) });
+        station.on(|peering| async move { Manager::bootstrap_on(TestNode { peering, directory }) });
     bootstrapped.await.expect("bootstrap succeeds")
 }
 
@@ -37,33 +37,33 @@ async fn found_cluster(station: &Station) -> Manager {
 async fn nodes_with_one_key_find_each_other_and_no_others() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let start = Instant::now();
-    let boards = [
-        segment.board(1, Some(KEY))?,
-        segment.board(2, Some(KEY))?,
-        segment.board(3, Some(KEY))?,
-        segment.board(4, Some(OTHER_KEY))?,
-        segment.board(5, None)?,
+    let nodes = [
+        segment.node(1, Some(KEY))?,
+        segment.node(2, Some(KEY))?,
+        segment.node(3, Some(KEY))?,
+        segment.node(4, Some(OTHER_KEY))?,
+        segment.node(5, None)?,
     ];
     let switched_on = start.elapsed();
-    let ids = boards.iter().take(3).map(|board| board.peering.node_id());
+    let ids = nodes.iter().take(3).map(|node| node.peering.node_id());
     let ids: BTreeSet<_> = ids.collect();
-    for board in &boards[..3] {
+    for node in &nodes[..3] {
         let mut others = ids.clone();
-        others.remove(&board.peering.node_id());
-        eventually("all are found", || found(&board.peering) == others).await;
+        others.remove(&node.peering.node_id());
+        eventually("all are found", || found(&node.peering) == others).await;
     }
     let elapsed = start.elapsed();
     assert!(elapsed < Duration::from_secs(5), "{elapsed:?}");
-    for (neighbour, number) in [(&boards[1], 2), (&boards[2], 3)] {
-        let neighbours = boards[0].peering.neighbours().borrow().clone();
+    for (neighbour, number) in [(&nodes[1], 2), (&nodes[2], 3)] {
+        let neighbours = nodes[0].peering.neighbours().borrow().clone();
         let neighbour = &neighbours[&neighbour.peering.node_id()];
         assert_eq!(neighbour.addresses, [at(number)]);
         assert_eq!(neighbour.announcement.cluster, None);
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(found(&boards[3].peering), BTreeSet::new());
-    assert_eq!(found(&boards[4].peering), BTreeSet::new());
-    assert!(boards.iter().all(|board| board.peering.problems().borrow().is_empty()));
+    assert_eq!(found(&nodes[3].peering), BTreeSet::new());
+    assert_eq!(found(&nodes[4].peering), BTreeSet::new());
+    assert!(nodes.iter().all(|node| node.peering.problems().borrow().is_empty()));
     println!("five boards switched on within {switched_on:?}: found after {elapsed:?}");
     Ok(())
 }
@@ -73,15 +73,15 @@ async fn nodes_with_one_key_find_each_other_and_no_others() -> anyhow::Result<()
 async fn a_new_cluster_is_discovered_and_joined_and_tracks_address_changes() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let (one, two, three) =
-        (segment.board(1, Some(KEY))?, segment.board(2, Some(KEY))?, segment.board(3, Some(KEY))?);
+        (segment.node(1, Some(KEY))?, segment.node(2, Some(KEY))?, segment.node(3, Some(KEY))?);
     let bootstrap_node = one.peering.node_id();
     eventually("the first node is discovered", || found(&two.peering).contains(&bootstrap_node)).await;
     let manager = found_cluster(&one).await;
     let bootstrapped = Instant::now();
     let cluster = look(&manager.ledger, |book| book.cluster.clone());
-    for board in [&two, &three] {
+    for node in [&two, &three] {
         eventually("the cluster is seen", || {
-            let neighbours = board.peering.neighbours().borrow().clone();
+            let neighbours = node.peering.neighbours().borrow().clone();
             let facts = neighbours.get(&bootstrap_node).and_then(|found| found.announcement.cluster);
             facts.is_some_and(|facts| {
                 facts.id == cluster.id && facts.bootstrapped_at == cluster.created_at && facts.is_manager
@@ -91,9 +91,9 @@ async fn a_new_cluster_is_discovered_and_joined_and_tracks_address_changes() -> 
     }
     let seen = bootstrapped.elapsed();
     assert!(seen < Duration::from_secs(2), "{seen:?}");
-    for board in [&two, &three] {
-        let peer = board.peering.neighbours().borrow()[&bootstrap_node].peer();
-        board.on(|peering| async move { peering.join(&peer).await }).await?;
+    for node in [&two, &three] {
+        let peer = node.peering.neighbours().borrow()[&bootstrap_node].peer();
+        node.on(|peering| async move { peering.join(&peer).await }).await?;
     }
 
     // No session exists yet, so addresses come only from mDNS.
@@ -126,7 +126,7 @@ async fn a_new_cluster_is_discovered_and_joined_and_tracks_address_changes() -> 
 async fn the_leader_answers_to_bramble_local() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let (one, two, three) =
-        (segment.board(1, Some(KEY))?, segment.board(2, Some(KEY))?, segment.board(3, None)?);
+        (segment.node(1, Some(KEY))?, segment.node(2, Some(KEY))?, segment.node(3, None)?);
     let _manager = found_cluster(&one).await;
     let peer = bramble_cluster::Peer { id: one.peering.node_id(), addresses: vec![at(1)] };
     two.on(|peering| async move { peering.join(&peer).await }).await?;
@@ -167,18 +167,18 @@ async fn resolve() -> BTreeSet<IpAddr> {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn both_nodes_detect_a_cloned_sd_card() -> anyhow::Result<()> {
     let segment = Segment::new()?;
-    let one = segment.board(1, Some(KEY))?;
-    let witness = segment.board(3, Some(KEY))?;
+    let one = segment.node(1, Some(KEY))?;
+    let witness = segment.node(3, Some(KEY))?;
     let copy = std::sync::Arc::new(tempfile::tempdir()?);
     for entry in std::fs::read_dir(one.directory.path())? {
         let entry = entry?;
         std::fs::copy(entry.path(), copy.path().join(entry.file_name()))?;
     }
-    let two = segment.board_with(2, Some(KEY), copy)?;
+    let two = segment.node_with(2, Some(KEY), copy)?;
     assert_eq!(one.peering.node_id(), two.peering.node_id());
-    for (board, other) in [(&one, 2), (&two, 1)] {
+    for (node, other) in [(&one, 2), (&two, 1)] {
         let problem = Problem::SameIdentity { address: at(other) };
-        eventually("the copy is noticed", || board.peering.problems().borrow().contains(&problem))
+        eventually("the copy is noticed", || node.peering.problems().borrow().contains(&problem))
             .await;
     }
     assert!(witness.peering.problems().borrow().is_empty());
@@ -189,14 +189,14 @@ async fn both_nodes_detect_a_cloned_sd_card() -> anyhow::Result<()> {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_restart_is_not_reported_as_a_duplicate_identity() -> anyhow::Result<()> {
     let segment = Segment::new()?;
-    let witness = segment.board(3, Some(KEY))?;
-    let one = segment.board(1, Some(KEY))?;
+    let witness = segment.node(3, Some(KEY))?;
+    let one = segment.node(1, Some(KEY))?;
     let (id, directory) = (one.peering.node_id(), one.directory.clone());
     eventually("the node is discovered", || found(&witness.peering).contains(&id)).await;
     // Power cycle: a new instance at a new address.
     one.cut()?;
     drop(one);
-    let one = segment.board_with(2, Some(KEY), directory)?;
+    let one = segment.node_with(2, Some(KEY), directory)?;
     let expected: Instance = one.peering.instance();
     eventually("its new instance is known", || {
         let neighbours = witness.peering.neighbours().borrow().clone();
@@ -215,7 +215,7 @@ async fn a_restart_is_not_reported_as_a_duplicate_identity() -> anyhow::Result<(
 async fn a_neighbour_is_forgotten_after_a_goodbye_or_failed_verification() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let (one, two, three) =
-        (segment.board(1, Some(KEY))?, segment.board(2, Some(KEY))?, segment.board(3, Some(KEY))?);
+        (segment.node(1, Some(KEY))?, segment.node(2, Some(KEY))?, segment.node(3, Some(KEY))?);
     let (second, third) = (two.peering.node_id(), three.peering.node_id());
     eventually("both are found", || found(&one.peering).len() == 2).await;
     let start = Instant::now();
@@ -239,7 +239,7 @@ async fn a_neighbour_is_forgotten_after_a_goodbye_or_failed_verification() -> an
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn link_loss_closes_latency_sensitive_connections_within_seconds() -> anyhow::Result<()> {
     let segment = Segment::new()?;
-    let (one, two) = (segment.board(1, Some(KEY))?, segment.board(2, Some(KEY))?);
+    let (one, two) = (segment.node(1, Some(KEY))?, segment.node(2, Some(KEY))?);
     let _manager = found_cluster(&one).await;
     let leader = one.peering.node_id();
     let peer = bramble_cluster::Peer { id: leader, addresses: vec![at(1)] };

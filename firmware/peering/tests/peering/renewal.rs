@@ -10,10 +10,10 @@ use bramble_peering::{
 };
 use tokio::io::AsyncReadExt;
 
-use crate::boards::{Board, KEY, Manager, eventually, look, send, soon};
+use crate::test_nodes::{TestNode, KEY, Manager, eventually, look, send, soon};
 
-fn member(board: &Board) -> Arc<Member> {
-    board.peering.membership().borrow().member().cloned().expect("a member")
+fn member(node: &TestNode) -> Arc<Member> {
+    node.peering.membership().borrow().member().cloned().expect("a member")
 }
 
 #[tokio::test]
@@ -22,22 +22,22 @@ async fn a_certificate_is_renewed_at_two_thirds_of_its_life() -> anyhow::Result<
     // Backdated by a day and valid for half a day plus 3 s, so renewal is due in 2 s.
     look(&manager.ledger, |book| book.lifetime = BACK_DATED / 2 + Duration::from_secs(3));
     let start = Instant::now();
-    let board = manager.joined_by(KEY).await?;
+    let node = manager.joined_by(KEY).await?;
     let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
-    let mut there = board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
+    let mut there = node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     let mut here = incoming.recv().await.expect("open");
-    let first = member(&board);
+    let first = member(&node);
 
-    eventually("the certificate is renewed", || member(&board) != first).await;
+    eventually("the certificate is renewed", || member(&node) != first).await;
     let elapsed = start.elapsed();
     let range = Duration::from_secs(1)..Duration::from_secs(6);
     assert!(range.contains(&elapsed), "{elapsed:?}");
-    assert!(manager.asked().contains(&(board.id(), JoinMethod::Certificate)));
+    assert!(manager.asked().contains(&(node.id(), JoinMethod::Certificate)));
     // Existing connections survive, and new ones use the new certificate.
     send(&mut there, &[1]).await?;
     assert_eq!(here.read_u8().await?, 1);
-    board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
-    let renewed = member(&board);
+    node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
+    let renewed = member(&node);
     assert_eq!(renewed.cluster, first.cluster);
     Ok(())
 }
@@ -45,26 +45,26 @@ async fn a_certificate_is_renewed_at_two_thirds_of_its_life() -> anyhow::Result<
 #[tokio::test]
 async fn a_manager_renews_its_own_certificate() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let first = member(&manager.board);
+    let first = member(&manager.node);
     look(&manager.ledger, |book| book.lifetime = BACK_DATED / 2 + Duration::from_secs(3));
     // The first manager's certificate is long-lived, so use a node whose renewal is due.
     let cluster = look(&manager.ledger, |book| book.cluster.clone());
-    let board = manager.joined_by(KEY).await?;
-    board.peering.leave()?;
-    assert_eq!(member(&manager.board), first);
+    let node = manager.joined_by(KEY).await?;
+    node.peering.leave()?;
+    assert_eq!(member(&manager.node), first);
     // Once that node is a manager, it holds the CA and renews locally.
-    board.peering.join(&manager.peer()).await?;
-    board.peering.directory().set_managers(&[]);
-    let before = member(&board);
-    let mut admissions = board.peering.admissions().expect("not taken");
-    board
+    node.peering.join(&manager.peer()).await?;
+    node.peering.directory().set_managers(&[]);
+    let before = member(&node);
+    let mut admissions = node.peering.admissions().expect("not taken");
+    node
         .peering
         .set_status(bramble_peering::MemberStatus { is_manager: true, ..Default::default() });
     let request = soon("the renewal", admissions.recv()).await.expect("open");
-    assert_eq!((request.node.id, request.method), (board.id(), JoinMethod::Certificate));
-    let admission = request.sign(&cluster, board.peering.clock().now())?;
+    assert_eq!((request.node.id, request.method), (node.id(), JoinMethod::Certificate));
+    let admission = request.sign(&cluster, node.peering.clock().now())?;
     request.admit(admission);
-    eventually("the certificate is renewed", || member(&board) != before).await;
+    eventually("the certificate is renewed", || member(&node) != before).await;
     Ok(())
 }
 
@@ -76,25 +76,25 @@ async fn an_expired_certificate_is_valid_only_for_renewal() -> anyhow::Result<()
         book.lifetime = Duration::from_secs(2);
         book.is_renewing = false;
     });
-    let board = manager.joined_by(KEY).await?;
-    board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
+    let node = manager.joined_by(KEY).await?;
+    node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     tokio::time::sleep(Duration::from_secs(4)).await;
-    let refused = board.peering.connect_to(manager.board.id(), Protocol::Session).await;
+    let refused = node.peering.connect_to(manager.node.id(), Protocol::Session).await;
     assert!(refused.is_err(), "the certificate has expired");
     // The node renews when it returns from a long outage.
-    let directory = board.off().await;
+    let directory = node.off().await;
     look(&manager.ledger, |book| {
         book.lifetime = Duration::from_secs(3_600);
         book.is_renewing = true;
     });
-    let board = Board::on(directory, Some(KEY)).await?;
+    let node = TestNode::on(directory, Some(KEY)).await?;
     soon("the next certificate", async {
-        while board.peering.connect_to(manager.board.id(), Protocol::Session).await.is_err() {
+        while node.peering.connect_to(manager.node.id(), Protocol::Session).await.is_err() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     })
     .await;
-    assert_eq!(manager.asked().last(), Some(&(board.id(), JoinMethod::Certificate)));
+    assert_eq!(manager.asked().last(), Some(&(node.id(), JoinMethod::Certificate)));
     Ok(())
 }
 
@@ -108,12 +108,12 @@ async fn known_members_reconnect_with_expired_certificates() -> anyhow::Result<(
     });
     let (one, other) = (manager.joined_by(KEY).await?, manager.joined_by(KEY).await?);
     let keys = look(&manager.ledger, |book| book.members.clone());
-    for board in [&one, &other] {
-        board.peering.set_members(MemberList { keys: keys.clone(), ..MemberList::default() });
+    for node in [&one, &other] {
+        node.peering.set_members(MemberList { keys: keys.clone(), ..MemberList::default() });
     }
     let cards = [one.off().await, other.off().await];
     tokio::time::sleep(Duration::from_secs(3)).await;
-    let [one, other] = cards.map(|card| Board::on(card, Some(KEY)));
+    let [one, other] = cards.map(|card| TestNode::on(card, Some(KEY)));
     let (one, other) = (one.await?, other.await?);
     let now = one.peering.clock().now();
     let shown = NodeCertificate::verify(&member(&one).certificate, &member(&one).authority)?;
@@ -132,7 +132,7 @@ async fn a_new_manager_is_saved_without_delay() -> anyhow::Result<()> {
     for _ in 0..10 {
         tokio::task::yield_now().await;
     }
-    let saved = Vec::from_iter(member(&first.board).managers.iter().map(|peer| peer.id));
+    let saved = Vec::from_iter(member(&first.node).managers.iter().map(|peer| peer.id));
     assert_eq!(saved, [successor.id()]);
     Ok(())
 }

@@ -18,7 +18,7 @@ use nix::{
 use tempfile::TempDir;
 use tokio::{runtime::Handle, sync::oneshot};
 
-use crate::boards::BUILT_AT;
+use crate::test_nodes::BUILT_AT;
 
 const CABLE: &str = "eth0";
 
@@ -91,12 +91,12 @@ impl Segment {
     }
 
     /// Starts a node at 10.77.0.`number` with an empty state directory.
-    pub(crate) fn board(&self, number: u8, key: Option<ClusterKey>) -> anyhow::Result<Station> {
-        self.board_with(number, key, Arc::new(tempfile::tempdir()?))
+    pub(crate) fn node(&self, number: u8, key: Option<ClusterKey>) -> anyhow::Result<Station> {
+        self.node_with(number, key, Arc::new(tempfile::tempdir()?))
     }
 
     /// Starts a node with this state directory.
-    pub(crate) fn board_with(
+    pub(crate) fn node_with(
         &self,
         number: u8,
         key: Option<ClusterKey>,

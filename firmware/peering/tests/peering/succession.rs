@@ -6,7 +6,7 @@ use bramble_peering::{
     authority::{self, fingerprint},
 };
 
-use crate::boards::{Board, KEY, Manager, eventually, look, soon};
+use crate::test_nodes::{TestNode, KEY, Manager, eventually, look, soon};
 
 /// The CA that the cluster currently requires.
 fn wanted(manager: &Manager) -> MappedAuthority {
@@ -30,22 +30,22 @@ fn replace(manager: &Manager) -> anyhow::Result<()> {
 }
 
 /// The CA that signed a node's certificate.
-fn signer(board: &Board) -> Option<bramble_cluster::Digest> {
-    board.peering.description().authority
+fn signer(node: &TestNode) -> Option<bramble_cluster::Digest> {
+    node.peering.description().authority
 }
 
-async fn follow(manager: &Manager, board: &Board) {
+async fn follow(manager: &Manager, node: &TestNode) {
     let wanted = wanted(manager);
-    board.peering.set_authority(Some(wanted));
+    node.peering.set_authority(Some(wanted));
     eventually("the node has a certificate from the new CA", || {
-        signer(board) == Some(wanted.digest)
+        signer(node) == Some(wanted.digest)
     })
     .await;
 }
 
-async fn meet(manager: &Manager, board: &Board) -> anyhow::Result<()> {
-    let there = board.peering.connect(&manager.peer(), Protocol::Session).await?;
-    let here = manager.peering().connect(&board.peer(), Protocol::Session).await?;
+async fn meet(manager: &Manager, node: &TestNode) -> anyhow::Result<()> {
+    let there = node.peering.connect(&manager.peer(), Protocol::Session).await?;
+    let here = manager.peering().connect(&node.peer(), Protocol::Session).await?;
     drop((there, here));
     Ok(())
 }
@@ -54,7 +54,7 @@ async fn meet(manager: &Manager, board: &Board) -> anyhow::Result<()> {
 async fn nodes_adopt_a_new_ca_one_by_one_even_after_missed_rotations() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let (early, late) = (manager.joined_by(KEY).await?, manager.joined_by(KEY).await?);
-    let _queues = [&manager.board, &early].map(|it| it.peering.incoming(Protocol::Session));
+    let _queues = [&manager.node, &early].map(|it| it.peering.incoming(Protocol::Session));
     meet(&manager, &early).await?;
     assert_eq!(signer(&early), None, "the CA has never been rotated");
     let directory = late.off().await;
@@ -63,14 +63,14 @@ async fn nodes_adopt_a_new_ca_one_by_one_even_after_missed_rotations() -> anyhow
         replace(&manager)?;
         manager.peering().set_authority(Some(wanted(&manager)));
         // Connect when only one side has the new CA, then when both do.
-        follow(&manager, &manager.board).await;
+        follow(&manager, &manager.node).await;
         soon("the meeting", meet(&manager, &early)).await?;
         follow(&manager, &early).await;
         soon("the meeting", meet(&manager, &early)).await?;
     }
 
     // This node missed both rotations and knows only a retired CA.
-    let late = Board::on(directory, Some(KEY)).await?;
+    let late = TestNode::on(directory, Some(KEY)).await?;
     let _queue = late.peering.incoming(Protocol::Session);
     soon("the meeting", meet(&manager, &late)).await?;
     follow(&manager, &late).await;
@@ -83,10 +83,10 @@ async fn nodes_adopt_a_new_ca_one_by_one_even_after_missed_rotations() -> anyhow
         book.cluster.former_authorities.iter_mut().for_each(|former| former.is_trusted = false);
     });
     let wanted = wanted(&manager);
-    for board in [&manager.board, &early, &late] {
-        board.peering.set_authority(Some(wanted));
+    for node in [&manager.node, &early, &late] {
+        node.peering.set_authority(Some(wanted));
         eventually("the node trusts only the current CA", || {
-            let membership = board.peering.membership();
+            let membership = node.peering.membership();
             let membership = membership.borrow();
             let authority = membership.member().map(|member| member.authority.clone());
             authority.is_some_and(|authority| fingerprint(&authority) == wanted.digest)
@@ -100,16 +100,16 @@ async fn nodes_adopt_a_new_ca_one_by_one_even_after_missed_rotations() -> anyhow
 #[tokio::test]
 async fn a_certificate_from_a_distrusted_ca_is_rejected() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let board = manager.joined_by(KEY).await?;
+    let node = manager.joined_by(KEY).await?;
     let _queue = manager.peering().incoming(Protocol::Session);
-    board.peering.connect(&manager.peer(), Protocol::Session).await?;
+    node.peering.connect(&manager.peer(), Protocol::Session).await?;
     replace(&manager)?;
     look(&manager.ledger, |book| {
         book.cluster.former_authorities.iter_mut().for_each(|former| former.is_trusted = false);
     });
     manager.peering().set_authority(Some(wanted(&manager)));
-    follow(&manager, &manager.board).await;
-    let refused = board.peering.connect(&manager.peer(), Protocol::Session).await;
+    follow(&manager, &manager.node).await;
+    let refused = node.peering.connect(&manager.peer(), Protocol::Session).await;
     assert!(refused.is_err(), "the old CA is no longer trusted");
     Ok(())
 }

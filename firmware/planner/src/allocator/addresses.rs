@@ -131,9 +131,9 @@ impl<'a> Addresses<'a> {
         // On the LAN, the nodes' own addresses are taken too.
         let is_lan = network.spec.driver.is_lan();
         let nodes = is_lan.then(|| self.state.nodes().values()).into_iter().flatten();
-        let boards = nodes.flat_map(|node| &node.description.addresses).map(SocketAddr::ip);
-        let boards: BTreeSet<IpAddr> = boards.collect();
-        let first = if network.spec.is_ingress { places_of_boards(subnet) + 1 } else { 1 };
+        let members = nodes.flat_map(|node| &node.description.addresses).map(SocketAddr::ip);
+        let members: BTreeSet<IpAddr> = members.collect();
+        let first = if network.spec.is_ingress { places_of_nodes(subnet) + 1 } else { 1 };
         let gateway = network.gateway(subnet);
         let reserved = network.asked(subnet).map(|asked| &asked.reserved);
         let fixed = self.fixed.get_or_init(|| {
@@ -153,7 +153,7 @@ impl<'a> Addresses<'a> {
             subnet.place(address.ip).is_some_and(|place| place >= first)
                 && Some(address.ip) != last
                 && Some(address.ip) != gateway
-                && !boards.contains(&address.ip)
+                && !members.contains(&address.ip)
                 && !fixed.contains(&address.ip)
                 && reserved.is_none_or(|reserved| reserved.values().all(|ip| *ip != address.ip))
                 && !self.state.is_taken(address)
@@ -175,7 +175,7 @@ impl<'a> Addresses<'a> {
 }
 
 /// The number of leading ingress addresses reserved for nodes, indexed by node number.
-pub(crate) fn places_of_boards(ingress: Subnet) -> u64 {
+pub(crate) fn places_of_nodes(ingress: Subnet) -> u64 {
     (ingress.size() / 4).min(limits::NODE_NUMBER.into())
 }
 

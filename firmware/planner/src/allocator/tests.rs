@@ -50,7 +50,7 @@ fn nodes_have_numbers_and_the_cluster_an_ingress_network_from_the_start() {
     assert_eq!(ingress.subnets, [subnet("10.228.0.0/16")]);
     let map = network_map(&world.state, 1);
     let ips: Vec<String> =
-        map.boards.values().filter_map(|board| Some(board.ip?.to_string())).collect();
+        map.nodes.values().filter_map(|node| Some(node.ip?.to_string())).collect();
     assert_eq!(ips, ["10.228.0.1", "10.228.0.2", "10.228.0.3"]);
 }
 
@@ -270,10 +270,10 @@ fn a_network_with_ipv6_has_addresses_of_both_families() {
 }
 
 /// Attaches a standalone container to network 101.
-fn invite(world: &mut World, number: u128, board: u128) {
+fn invite(world: &mut World, number: u128, member: u128) {
     let names = vec![format!("own-{number}")];
     let places = vec![OverlayAttachment { network: NetworkId::from_random(101), names, ips: Vec::new() }];
-    let (id, node) = (ContainerId::from_random(number), crate::world::id(board));
+    let (id, node) = (ContainerId::from_random(number), crate::world::id(member));
     world.apply(vec![Command::PutAttachedContainer(Box::new(AttachedContainer { id, node, places, ..AttachedContainer::default() }))]);
     world.settle();
 }

@@ -49,7 +49,7 @@ fn a_changed_task_costs_each_node_less_than_a_kilobyte() {
     world.live();
     assert_eq!(network_map(&world.state, 1).tasks.len(), 2_000);
     let told = |world: &World| {
-        let assignments = (1..=50).map(|board| assignment(&world.state, id(board), 1));
+        let assignments = (1..=50).map(|node| assignment(&world.state, id(node), 1));
         (network_map(&world.state, 1), assignments.collect::<Vec<_>>())
     };
     let (map, assignments) = told(&world);
@@ -133,8 +133,8 @@ fn one_node_pulls_a_missing_image_and_the_others_copy_it() {
     world.create(wanted);
     world.settle();
     let holders = |world: &World| {
-        [1, 2, 3].map(|board| {
-            let task = assignment(&world.state, id(board), 1).tasks.remove(0);
+        [1, 2, 3].map(|node| {
+            let task = assignment(&world.state, id(node), 1).tasks.remove(0);
             task.image_holders.iter().map(|holder| holder.id).collect::<Vec<_>>()
         })
     };
@@ -153,16 +153,16 @@ fn only_the_pulling_node_gets_registry_credentials() {
     Arc::make_mut(&mut wanted.task).container.image.digest = Some(Digest::from_bytes([7; 32]));
     world.create(wanted);
     world.settle();
-    let has_it = |world: &World, board| {
-        let orders = assignment(&world.state, id(board), 1);
+    let has_it = |world: &World, node| {
+        let orders = assignment(&world.state, id(node), 1);
         orders.tasks.iter().any(|task| task.registry_login == login)
     };
-    assert_eq!([1, 2, 3].map(|board| has_it(&world, board)), [true, false, false]);
+    assert_eq!([1, 2, 3].map(|node| has_it(&world, node)), [true, false, false]);
     hold(&mut world, 3, image(7, 1));
-    assert_eq!([1, 2, 3].map(|board| has_it(&world, board)), [false; 3]);
+    assert_eq!([1, 2, 3].map(|node| has_it(&world, node)), [false; 3]);
     world.lose(3);
     world.settle();
-    assert_eq!([1, 2].map(|board| has_it(&world, board)), [true, false], "the only holder is down");
+    assert_eq!([1, 2].map(|node| has_it(&world, node)), [true, false], "the only holder is down");
 }
 
 #[test]
@@ -202,7 +202,7 @@ proptest::proptest! {
         for byte in contents {
             world.apply(vec![Command::UpdateSecretOrConfig { id: secret, version: Version(0), spec: with(byte) }]);
             world.live();
-            let told = [1, 2].map(|board| assignment(&world.state, id(board), 1).secrets_and_configs.into_values());
+            let told = [1, 2].map(|node| assignment(&world.state, id(node), 1).secrets_and_configs.into_values());
             let told: Vec<u8> = told.into_iter().flatten().map(|it| it.content[0]).collect();
             assert_eq!(told, if reloads { vec![byte] } else { Vec::new() });
             assert_eq!(world.claims(service)[0].id == first, reloads);

@@ -160,14 +160,14 @@ proptest! {
     #[test]
     fn nodes_started_together_end_in_one_cluster(
         seed in any::<u64>(),
-        boards in 1..25usize,
+        nodes in 1..25usize,
         loss_percent in 0..40u64,
         delay_max in 1..1_500u64,
         refusal_percent in 0..30u64,
         split_until in 0..10_000u64,
     ) {
         let weather = Weather { loss_percent, delay_max, refusal_percent, split_until };
-        let mut ether = Ether::new(seed, boards, weather);
+        let mut ether = Ether::new(seed, nodes, weather);
         ether.run_until(millis(300_000));
         prop_assert!(ether.is_one_cluster(), "{:#?}", ether);
     }

@@ -29,17 +29,17 @@ enum Happening {
 }
 
 fn happening() -> impl Strategy<Value = Happening> {
-    let board = 2u128..=5;
+    let node = 2u128..=5;
     prop_oneof![
         (0u32..8, 0u64..600, any::<bool>()).prop_map(|(n, m, g)| Happening::Create(n, m, g)),
         (any::<usize>(), 0u32..8).prop_map(|(s, n)| Happening::Scale(s, n)),
         (any::<usize>(), 0u64..5, any::<bool>()).prop_map(|(s, f, o)| Happening::Update(s, f, o)),
         any::<usize>().prop_map(Happening::Remove),
-        board.clone().prop_map(Happening::Lose),
-        board.clone().prop_map(Happening::Hear),
-        board.clone().prop_map(Happening::Leave),
-        (board.clone(), 0u8..3).prop_map(|(b, a)| Happening::Availability(b, a)),
-        (board, any::<bool>()).prop_map(|(b, l)| Happening::Label(b, l)),
+        node.clone().prop_map(Happening::Lose),
+        node.clone().prop_map(Happening::Hear),
+        node.clone().prop_map(Happening::Leave),
+        (node.clone(), 0u8..3).prop_map(|(b, a)| Happening::Availability(b, a)),
+        (node, any::<bool>()).prop_map(|(b, l)| Happening::Label(b, l)),
         (any::<usize>(), 0u8..4).prop_map(|(t, s)| Happening::End(t, s)),
         proptest::strategy::Just(Happening::Work),
         proptest::strategy::Just(Happening::Work),
@@ -93,18 +93,18 @@ fn happen(world: &mut World, happening: Happening) {
             let Some(id) = nth_service(world, index) else { return };
             world.apply(vec![Command::RemoveService { id }]);
         }
-        Happening::Lose(board) => world.lose(board),
-        Happening::Hear(board) => world.hear(board),
-        Happening::Leave(board) => world.leave(board),
-        Happening::Availability(board, which) => world.change_node(board, |spec| {
+        Happening::Lose(node) => world.lose(node),
+        Happening::Hear(node) => world.hear(node),
+        Happening::Leave(node) => world.leave(node),
+        Happening::Availability(node, which) => world.change_node(node, |spec| {
             spec.availability = match which {
                 0 => Availability::Active,
                 1 => Availability::Pause,
                 _ => Availability::Drain,
             };
         }),
-        Happening::Label(board, has) => {
-            world.label(board, "ssd", if has { "true" } else { "false" });
+        Happening::Label(node, has) => {
+            world.label(node, "ssd", if has { "true" } else { "false" });
         }
         Happening::End(index, how) => {
             let Some(task) = world.state.tasks().values().nth(index % 50).cloned() else { return };
@@ -174,10 +174,10 @@ proptest! {
             happen(&mut world, happening);
             world.settle();
         }
-        for board in 1..=5 {
-            world.hear(board);
-            world.change_node(board, |spec| spec.availability = Availability::Active);
-            world.label(board, "ssd", "true");
+        for node in 1..=5 {
+            world.hear(node);
+            world.change_node(node, |spec| spec.availability = Availability::Active);
+            world.label(node, "ssd", "true");
         }
         // The time step grows while the cluster is idle.
         let (end, mut step) = (world.now + Duration::from_secs(400), Duration::ZERO);

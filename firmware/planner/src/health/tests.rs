@@ -4,7 +4,7 @@ use bramble_cluster::{Command, RestartPolicy, TaskReport, TaskStatus};
 
 use super::*;
 use crate::{
-    why::{why_board, why_service, why_task},
+    why::{why_node, why_service, why_task},
     world::{World, id, spec, status},
 };
 
@@ -88,7 +88,7 @@ fn any_node_warning_is_a_problem_and_is_shown_with_the_services_of_that_node() {
     world.apply(vec![Command::DescribeNode { id: id(1), description }]);
     let text = "has a health warning: subnets overlap";
     assert_eq!(texts(&world), [text]);
-    assert!(!why_board(&world.state, world.now, world.state.node(id(1)).unwrap()).is_fine);
+    assert!(!why_node(&world.state, world.now, world.state.node(id(1)).unwrap()).is_fine);
     let why = why_service(&world.state, world.now, world.state.service(service).unwrap());
     assert!(why.facts.iter().any(|fact| fact.text == text));
     world.scale(service, 2);

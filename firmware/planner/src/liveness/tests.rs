@@ -8,8 +8,8 @@ use crate::{
 };
 
 /// `pi-1` has just replaced `pi-2` as leader and has no heartbeats from other nodes.
-fn deposed(boards: u128) -> World {
-    let mut world = World::new(boards);
+fn deposed(nodes: u128) -> World {
+    let mut world = World::new(nodes);
     world.heard.leading_since = world.now;
     world.heard.former_leader = Some(id(2));
     world.heard.contacts.clear();

@@ -19,9 +19,9 @@ fn remove(world: &mut World, number: u128) {
 
 #[test]
 fn the_voter_count_follows_the_cluster_size() {
-    for (boards, voters) in [(1, 1), (2, 1), (3, 3), (4, 3), (6, 3), (7, 5), (9, 5)] {
-        let world = World::new(boards);
-        assert_eq!(world.heard.voters.len(), voters, "of {boards}");
+    for (nodes, voters) in [(1, 1), (2, 1), (3, 3), (4, 3), (6, 3), (7, 5), (9, 5)] {
+        let world = World::new(nodes);
+        assert_eq!(world.heard.voters.len(), voters, "of {nodes}");
         assert!(world.heard.voters.contains(&id(1)), "the leader stays");
     }
 }
@@ -127,8 +127,8 @@ fn a_pinned_manager_votes_and_a_pinned_worker_does_not() {
 #[test]
 fn two_nodes_both_vote_only_if_both_are_pinned() {
     let mut world = World::new(2);
-    for board in [1, 2] {
-        world.change_node(board, |spec| spec.role = Some(Role::Manager));
+    for node in [1, 2] {
+        world.change_node(node, |spec| spec.role = Some(Role::Manager));
     }
     world.settle();
     assert_eq!(world.heard.voters, ids(&[1, 2]));
@@ -170,8 +170,8 @@ fn a_departing_voter_is_replaced_before_it_leaves() {
     world.apply(vec![Command::LetNodeGo { id: id(1) }]);
     assert_eq!(world.step().voters, Some(ids(&[2])));
     let mut world = World::new(2);
-    for board in [1, 2] {
-        world.change_node(board, |spec| spec.role = Some(Role::Manager));
+    for node in [1, 2] {
+        world.change_node(node, |spec| spec.role = Some(Role::Manager));
     }
     world.settle();
     world.apply(vec![Command::LetNodeGo { id: id(2) }]);

@@ -99,7 +99,7 @@ fn a_witness_gets_no_work_and_cannot_be_given_any() {
     world.live();
     assert_eq!((world.state.tasks().len(), world.state.tasks_on(id(9)).count()), (8, 0));
     let map = network_map(&world.state, 1);
-    assert!(map.members.contains_key(&id(9)) && !map.boards.contains_key(&id(9)));
+    assert!(map.members.contains_key(&id(9)) && !map.nodes.contains_key(&id(9)));
 
     let update = |availability, role| {
         let spec = NodeSpec { availability, role, ..NodeSpec::default() };

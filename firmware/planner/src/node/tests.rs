@@ -8,7 +8,7 @@ use bramble_cluster::{
 use super::*;
 use crate::timing::{CUT_OFF_AFTER, CUT_OFF_KILL_AFTER};
 
-mod board;
+mod test_node;
 mod health;
 
 const NOW: Timestamp = Timestamp::from_millis(100_000);

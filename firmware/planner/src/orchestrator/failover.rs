@@ -33,7 +33,7 @@ pub(super) fn can_resume(
             && task.spec.fixed_addresses.iter().any(|ip| other.spec.fixed_addresses.contains(ip))
     };
     task.status.state >= TaskState::Starting
-        && view.board_of(task).is_some_and(|board| !board.node.has_left)
+        && view.node_of(task).is_some_and(|node_info| !node_info.node.has_left)
         && specs.all(|spec| spec.on_partition != OnPartition::Stop)
         && (!has_local_data || service.spec.may_leave_volumes())
         && !others.iter().any(|other| takes_data(other) || needs_address(other))
@@ -80,7 +80,7 @@ fn follows_owner(view: &View<'_>, service: &Service, task: &Task) -> bool {
 
 /// Since when a task's node has been ready; `None` if it is not.
 pub(super) fn ready_since(view: &View<'_>, task: &Task) -> Option<Timestamp> {
-    let status = &view.board_of(task).filter(|it| it.state == NodeState::Ready)?.node.status;
+    let status = &view.node_of(task).filter(|it| it.state == NodeState::Ready)?.node.status;
     Some(if status.state == NodeState::Ready { status.since } else { view.now })
 }
 

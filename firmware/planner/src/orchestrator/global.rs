@@ -8,7 +8,7 @@ use super::{restart, slot, update};
 use crate::{
     draft::Draft,
     scheduler::filter,
-    view::{Board, Group, View},
+    view::{NodeInfo, Group, View},
 };
 
 /// Reconciles the slots of a global service.
@@ -25,39 +25,39 @@ pub(super) fn reconcile<'a>(
             tasks.iter().for_each(|task| draft.discard(task));
             continue;
         };
-        match view.board(node) {
-            Some(board) if is_wanted(service, board) => {
-                reconcile_slot(view, service, board, tasks, draft);
+        match view.node(node) {
+            Some(node_info) if is_wanted(service, node_info) => {
+                reconcile_slot(view, service, node_info, tasks, draft);
             }
             _ => tasks.iter().for_each(|task| draft.discard(task)),
         }
     }
-    let board_of = |slot: &Slot| match slot {
-        Slot::Node(node) => view.board(*node),
+    let node_of = |slot: &Slot| match slot {
+        Slot::Node(node) => view.node(*node),
         Slot::Replica(_) => None,
     };
-    let mut boards: Vec<&Board<'_>> = match &group.only {
-        Some(only) => only.iter().filter_map(board_of).collect(),
-        None => view.boards.iter().collect(),
+    let mut nodes: Vec<&NodeInfo<'_>> = match &group.only {
+        Some(only) => only.iter().filter_map(node_of).collect(),
+        None => view.nodes.iter().collect(),
     };
-    let slot = |board: &Board<'_>| Slot::Node(board.node.id);
-    boards.retain(|it| !slots.contains_key(&slot(it)) && it.is_open() && is_wanted(service, it));
-    boards.truncate(draft.room_for(boards.len(), service.id));
-    for board in boards {
-        draft.fill(service, slot(board), TaskCause::Created, Restarts::default());
+    let slot = |node_info: &NodeInfo<'_>| Slot::Node(node_info.node.id);
+    nodes.retain(|it| !slots.contains_key(&slot(it)) && it.is_open() && is_wanted(service, it));
+    nodes.truncate(draft.room_for(nodes.len(), service.id));
+    for node_info in nodes {
+        draft.fill(service, slot(node_info), TaskCause::Created, Restarts::default());
     }
 }
 
 fn reconcile_slot<'a>(
     view: &View<'a>,
     service: &'a Service,
-    board: &Board<'a>,
+    node_info: &NodeInfo<'a>,
     tasks: &[&'a Task],
     draft: &mut Draft<'a>,
 ) {
     let Some(latest) = tasks.last() else { return };
     let claims: Vec<&Task> = tasks.iter().filter(|task| draft.is_claim(task)).copied().collect();
-    if board.state != NodeState::Ready {
+    if node_info.state != NodeState::Ready {
         // The task continues when its node returns, unless it is outdated by then.
         for task in claims.iter().filter(|task| update::is_dirty(view, service, task)) {
             draft.withdraw(task);
@@ -65,12 +65,12 @@ fn reconcile_slot<'a>(
         return;
     }
     match claims.split_last() {
-        None if !board.is_leaving && view.is_vacant(tasks, draft) => {
+        None if !node_info.is_leaving && view.is_vacant(tasks, draft) => {
             let cause = slot::cause_after(service, latest, false);
             draft.fill(service, latest.slot, cause, latest.restarts);
         }
         None => {}
-        Some((task, [])) if task.status.state.is_terminal() && !board.is_leaving => {
+        Some((task, [])) if task.status.state.is_terminal() && !node_info.is_leaving => {
             restart::reconcile(service, task, draft);
         }
         Some((_, [])) => {}
@@ -79,8 +79,8 @@ fn reconcile_slot<'a>(
 }
 
 /// Whether the service has a slot on the node at all.
-pub(super) fn is_wanted(service: &Service, board: &Board<'_>) -> bool {
-    board.node.spec.availability != Availability::Drain
-        && !board.node.has_left
-        && filter::can_host(board, &service.spec.task)
+pub(super) fn is_wanted(service: &Service, node_info: &NodeInfo<'_>) -> bool {
+    node_info.node.spec.availability != Availability::Drain
+        && !node_info.node.has_left
+        && filter::can_host(node_info, &service.spec.task)
 }

@@ -31,7 +31,7 @@ pub(crate) fn improve<'a>(
     if !draft.is_empty() || !is_calm(view, draft) {
         return;
     }
-    let rested: Vec<bool> = view.boards.iter().map(|board| is_rested(board, draft)).collect();
+    let rested: Vec<bool> = view.nodes.iter().map(|node_info| is_rested(node_info, draft)).collect();
     if !rested.contains(&true) {
         return;
     }
@@ -59,8 +59,8 @@ pub(crate) fn improve<'a>(
         }
     }
     if let Some(found) = best {
-        let from = view.boards[found.from].name();
-        let to = view.boards[found.to].name();
+        let from = view.nodes[found.from].name();
+        let to = view.nodes[found.to].name();
         let name = slot_name(view, &found.service.spec.name, found.task.slot);
         draft.reason(
             Subject::Task(found.task.id),
@@ -98,10 +98,10 @@ fn is_calm(view: &View<'_>, draft: &mut Draft<'_>) -> bool {
 }
 
 /// Whether a node has been ready long enough to receive tasks.
-fn is_rested(board: &crate::view::Board<'_>, draft: &mut Draft<'_>) -> bool {
-    board.is_open()
-        && board.node.status.state == NodeState::Ready
-        && draft.is_due(board.node.status.since + REBALANCE_AFTER)
+fn is_rested(node_info: &crate::view::NodeInfo<'_>, draft: &mut Draft<'_>) -> bool {
+    node_info.is_open()
+        && node_info.node.status.state == NodeState::Ready
+        && draft.is_due(node_info.node.status.since + REBALANCE_AFTER)
 }
 
 fn is_movable(view: &View<'_>, service: &Service) -> bool {
@@ -121,11 +121,11 @@ fn gains(
     let spread = rank::spread(view, &service.spec.task.placement, &task_counts.claims);
     // The node that the scheduler would choose. It decides again when the task is created.
     let demand = Demand::new(view, service, &service.spec.task, Slot::Replica(0), task_counts);
-    let to = spread.best(&view.boards, &demand, task_counts)?;
+    let to = spread.best(&view.nodes, &demand, task_counts)?;
     let gain = |from: usize| {
-        spread.gain(from, to, &view.boards, task_counts).filter(|_| task_counts.claims[from] > 0)
+        spread.gain(from, to, &view.nodes, task_counts).filter(|_| task_counts.claims[from] > 0)
     };
-    let gains = (0..view.boards.len()).map(gain);
+    let gains = (0..view.nodes.len()).map(gain);
     let is_worth = task_counts.failures[to] == 0 && gains.clone().any(|gain| gain.is_some());
     is_worth.then(|| (to, gains.collect()))
 }
@@ -139,7 +139,7 @@ fn best_move<'a>(
 ) -> Option<Move<'a>> {
     let mut best: Option<Move<'a>> = None;
     for task in Group::whole(view.state, service.id).slots().filter_map(settled) {
-        let Some(from) = task.node.and_then(|node| crate::view::index_of(&view.boards, node))
+        let Some(from) = task.node.and_then(|node| crate::view::index_of(&view.nodes, node))
         else {
             continue;
         };

@@ -72,22 +72,22 @@ fn surplus<'t, 'a>(
         return victims;
     }
     let excess = slots.len() - wanted;
-    let mut by_board = vec![Vec::new(); view.boards.len()];
-    slots.retain(|tasks| runs_on(view, tasks).map(|index| by_board[index].push(*tasks)).is_none());
+    let mut by_node = vec![Vec::new(); view.nodes.len()];
+    slots.retain(|tasks| runs_on(view, tasks).map(|index| by_node[index].push(*tasks)).is_none());
     let key = |index: usize, here: &[&[&Task]]| {
-        Some((here.len(), view.boards[index].tasks, here.last()?[0].slot))
+        Some((here.len(), view.nodes[index].tasks, here.last()?[0].slot))
     };
-    let counts = by_board.iter().map(|here| u32::try_from(here.len()).unwrap_or(u32::MAX));
+    let counts = by_node.iter().map(|here| u32::try_from(here.len()).unwrap_or(u32::MAX));
     let spread = rank::spread(view, &service.spec.task.placement, &Vec::from_iter(counts));
-    let keys = by_board.iter().enumerate().map(|(index, here)| key(index, here));
+    let keys = by_node.iter().enumerate().map(|(index, here)| key(index, here));
     let mut fullest = Tournament::new(spread, keys.collect(), Ordering::Greater);
     for _ in 0..excess {
         let Some((index, _)) = fullest.winner() else { break };
-        victims.extend(by_board[index].pop());
+        victims.extend(by_node[index].pop());
         fullest.count(index, -1);
-        fullest.set(index, key(index, &by_board[index]));
+        fullest.set(index, key(index, &by_node[index]));
     }
-    slots.extend(by_board.into_iter().flatten());
+    slots.extend(by_node.into_iter().flatten());
     slots.sort_by_key(|tasks| tasks.first().map(|task| task.slot));
     victims
 }
@@ -95,5 +95,5 @@ fn surplus<'t, 'a>(
 /// The node of a slot's newest claim, if that task is running.
 fn runs_on(view: &View<'_>, tasks: &[&Task]) -> Option<usize> {
     let claim = tasks.iter().rev().find(|task| task.desired == DesiredState::Running)?;
-    index_of(&view.boards, claim.node.filter(|_| claim.status.state == TaskState::Running)?)
+    index_of(&view.nodes, claim.node.filter(|_| claim.status.state == TaskState::Running)?)
 }

@@ -118,10 +118,10 @@ fn move_if_needed<'a>(
     draft: &mut Draft<'a>,
 ) {
     let Some(departure) = departure(view, service, task) else { return };
-    if let (Departure::Displaced, Some(board)) = (departure, view.board_of(task)) {
-        let text = match view.state.unmounted_disk(board.node, &task.spec) {
-            Some(disk) => format!("disk {disk} is not mounted on {}", board.name()),
-            None => format!("{} no longer meets its constraints", board.name()),
+    if let (Departure::Displaced, Some(node_info)) = (departure, view.node_of(task)) {
+        let text = match view.state.unmounted_disk(node_info.node, &task.spec) {
+            Some(disk) => format!("disk {disk} is not mounted on {}", node_info.name()),
+            None => format!("{} no longer meets its constraints", node_info.name()),
         };
         draft.reason(Subject::Task(task.id), text);
     }
@@ -193,8 +193,8 @@ pub(super) fn settle<'a>(
 /// Whether a successor needs the resources that its predecessor holds. Start-first then falls back
 /// to stop-first, or a rollout on full nodes would never finish.
 fn is_in_the_way(view: &View<'_>, newest: &Task, elder: &Task) -> bool {
-    view.board_of(elder)
-        .is_some_and(|board| filter::fits_in_place_of(board, &newest.spec, &elder.spec))
+    view.node_of(elder)
+        .is_some_and(|node_info| filter::fits_in_place_of(node_info, &newest.spec, &elder.spec))
 }
 
 /// The reason why a task must leave its node, if any.
@@ -203,16 +203,16 @@ fn departure(view: &View<'_>, service: &Service, task: &Task) -> Option<Departur
         // Global services are reconciled per node instead.
         return None;
     }
-    let board = view.board_of(task)?;
-    if board.node.spec.availability == Availability::Drain && !delays_drain(view.state, task) {
+    let node_info = view.node_of(task)?;
+    if node_info.node.spec.availability == Availability::Drain && !delays_drain(view.state, task) {
         return Some(Departure::Drained);
     }
-    if board.is_leaving {
+    if node_info.is_leaving {
         return Some(Departure::Leaving);
     }
     let wanted = &service.spec.task;
-    let is_fit = filter::can_host(board, &task.spec)
-        && (is_rolling(service) || filter::meets(board.node, wanted));
+    let is_fit = filter::can_host(node_info, &task.spec)
+        && (is_rolling(service) || filter::meets(node_info.node, wanted));
     (!is_fit).then_some(Departure::Displaced)
 }
 

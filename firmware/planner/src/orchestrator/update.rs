@@ -244,7 +244,7 @@ pub(super) fn is_dirty(view: &View<'_>, service: &Service, task: &Task) -> bool 
         return true;
     }
     task.spec.placement != wanted.placement
-        && view.board_of(task).is_none_or(|board| !filter::meets(board.node, wanted))
+        && view.node_of(task).is_none_or(|node_info| !filter::meets(node_info.node, wanted))
 }
 
 pub(crate) fn runs_the_same(one: &TaskSpec, other: &TaskSpec) -> bool {

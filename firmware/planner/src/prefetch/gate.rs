@@ -9,7 +9,7 @@ use bramble_cluster::{
 use super::{current, has_room, holds, is_eligible};
 use crate::{
     scheduler::filter,
-    view::{Board, View},
+    view::{NodeInfo, View},
 };
 
 /// Whether a running task may be replaced.
@@ -71,16 +71,16 @@ impl<'v, 'a> Gate<'v, 'a> {
     }
 
     /// The node that the successor is expected on. The scheduler prefers it once it has the image.
-    fn destination(&self, old: &Task) -> Option<&'v Board<'a>> {
+    fn destination(&self, old: &Task) -> Option<&'v NodeInfo<'a>> {
         let (view, service) = (self.view, self.service);
         let spec = &service.spec.task;
-        let own = view.board_of(old);
+        let own = view.node_of(old);
         let is_bound = matches!(old.slot, Slot::Node(_)) || view.state.is_kept_by_volume(old);
         if let Some(own) = own.filter(|own| filter::fits_in_place_of(own, spec, &old.spec)) {
             return Some(own);
         }
         let others = view
-            .boards
+            .nodes
             .iter()
             .filter(|it| !is_bound && is_eligible(it, spec) && has_room(it, service));
         others.min_by_key(|it| (current(service, it.id).is_none(), !self.is_held(it.id), it.tasks))

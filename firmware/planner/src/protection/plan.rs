@@ -15,7 +15,7 @@ use super::{applications, choose_target};
 use crate::{
     heard::Heard,
     scheduler::filter::group_obstacle,
-    view::{Board, View},
+    view::{NodeInfo, View},
 };
 
 /// A node keeps this much free beside its new images.
@@ -295,10 +295,10 @@ impl Plan {
             needed.saturating_sub(free)
         };
         let capable = view
-            .boards
+            .nodes
             .iter()
             .filter(|node| node.is_open() && node.node.replication_obstacle().is_none());
-        let rank = |node: &&Board<'_>| {
+        let rank = |node: &&NodeInfo<'_>| {
             let has_copy = volumes
                 .iter()
                 .any(|it| it.node != node.id && it.nodes().any(|holder| holder == node.id));

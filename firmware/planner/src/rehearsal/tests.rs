@@ -186,11 +186,11 @@ proptest! {
     /// Each task of a lost node is reported exactly once, and none moves to a lost node.
     #[test]
     fn every_task_of_a_lost_node_is_accounted_for(
-        boards in 1u128..6,
+        nodes in 1u128..6,
         services in prop::collection::vec((0u32..6, 0u64..600, any::<bool>(), any::<bool>()), 0..5),
         lost in prop::collection::btree_set(1u128..6, 0..4),
     ) {
-        let mut world = World::new(boards);
+        let mut world = World::new(nodes);
         for (number, (replicas, memory, is_global, has_volume)) in services.into_iter().enumerate() {
             let name = format!("service-{number}");
             let mut spec = if has_volume { with_volume(&name) } else { spec(&name, replicas) };
@@ -202,7 +202,7 @@ proptest! {
         }
         world.live();
         world.pass(Duration::from_secs(1));
-        let lost: Vec<u128> = lost.into_iter().filter(|number| *number <= boards).collect();
+        let lost: Vec<u128> = lost.into_iter().filter(|number| *number <= nodes).collect();
         let rehearsal = without(&world, &lost);
         let is_lost = |node: NodeId| lost.iter().any(|number| id(*number) == node);
         let running = world.state.tasks().values().filter(|task| super::is_current(task));

@@ -13,23 +13,23 @@ use super::{
     task_counts::TaskCounts,
     tournament::Tournament,
 };
-use crate::view::{Board, View};
+use crate::view::{NodeInfo, View};
 
 /// The candidates for one spec.
 #[derive(Debug)]
 pub(super) struct Candidates<'a> {
     spec: &'a TaskSpec,
-    boards: Tournament<OwnKey>,
+    nodes: Tournament<OwnKey>,
     /// The cached reason why no node fits, with the number of tasks placed when it was computed.
     explanation: Option<(usize, String)>,
 }
 
 impl<'a> Candidates<'a> {
     pub(super) fn new(spec: &'a TaskSpec, view: &View<'_>, counts: &TaskCounts) -> Self {
-        let keys = (0..view.boards.len()).map(|index| Some(own_key(index, &view.boards, counts)));
+        let keys = (0..view.nodes.len()).map(|index| Some(own_key(index, &view.nodes, counts)));
         let spread = rank::spread(view, &spec.placement, &counts.claims);
-        let boards = Tournament::new(spread, keys.collect(), Ordering::Less);
-        Self { spec, boards, explanation: None }
+        let nodes = Tournament::new(spread, keys.collect(), Ordering::Less);
+        Self { spec, nodes, explanation: None }
     }
 
     pub(super) fn are_for(&self, spec: &TaskSpec) -> bool {
@@ -38,7 +38,7 @@ impl<'a> Candidates<'a> {
 
     /// Records that one of the service's tasks was placed on a node.
     pub(super) fn count(&mut self, index: usize) {
-        self.boards.count(index, 1);
+        self.nodes.count(index, 1);
     }
 
     /// The best node for one more task.
@@ -48,34 +48,34 @@ impl<'a> Candidates<'a> {
         demand: &Demand<'_>,
         counts: &TaskCounts,
     ) -> Option<usize> {
-        let best = self.first_fit(&view.boards, demand, counts);
+        let best = self.first_fit(&view.nodes, demand, counts);
         let recompute = || rank::spread(view, &self.spec.placement, &counts.claims);
-        debug_assert_eq!(best, recompute().best(&view.boards, demand, counts));
+        debug_assert_eq!(best, recompute().best(&view.nodes, demand, counts));
         best
     }
 
     fn first_fit(
         &mut self,
-        boards: &[Board<'_>],
+        nodes: &[NodeInfo<'_>],
         demand: &Demand<'_>,
         counts: &TaskCounts,
     ) -> Option<usize> {
         // A node that already has a task of this slot may filter it differently from other slots.
         let ask_again = |ranked: &mut Tournament<OwnKey>| {
             for index in &demand.occupied {
-                ranked.set(*index, Some(own_key(*index, boards, counts)));
+                ranked.set(*index, Some(own_key(*index, nodes, counts)));
             }
         };
-        ask_again(&mut self.boards);
+        ask_again(&mut self.nodes);
         let best = loop {
-            let Some((index, known)) = self.boards.winner() else { break None };
-            let key = demand.fits(boards, index, counts).then(|| own_key(index, boards, counts));
+            let Some((index, known)) = self.nodes.winner() else { break None };
+            let key = demand.fits(nodes, index, counts).then(|| own_key(index, nodes, counts));
             if key == Some(known) {
                 break Some(index);
             }
-            self.boards.set(index, key);
+            self.nodes.set(index, key);
         };
-        ask_again(&mut self.boards);
+        ask_again(&mut self.nodes);
         best
     }
 

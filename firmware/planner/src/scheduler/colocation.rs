@@ -20,7 +20,7 @@ use crate::{
     },
     plan::Subject,
     sidecars::{self, Sidecars},
-    view::{Board, View, host_ports},
+    view::{NodeInfo, View, host_ports},
     volumes::location::{Locator, Wait},
 };
 
@@ -73,8 +73,8 @@ pub fn separations(
             continue;
         };
         let [here, there] = [own, other].map(|index| {
-            let nodes = colocation.0[index].nodes.iter().filter_map(|node| view.board(*node));
-            Vec::from_iter(nodes.map(Board::name)).join(" or ")
+            let nodes = colocation.0[index].nodes.iter().filter_map(|node| view.node(*node));
+            Vec::from_iter(nodes.map(NodeInfo::name)).join(" or ")
         });
         // A service that cannot run at all has its own explanation.
         let is_apart = own != other && !here.is_empty() && !there.is_empty();
@@ -175,12 +175,12 @@ impl Colocation<'_> {
     /// Stops the tasks that run apart from their group and can be replaced beside it.
     pub(crate) fn reunite(&self, view: &View<'_>, draft: &mut Draft<'_>) {
         for group in self.0.iter().filter(|group| group.wait.is_none()) {
-            let home = group.home.and_then(|node| view.board(node));
+            let home = group.home.and_then(|node| view.node(node));
             let Some(home) = home.filter(|node| node.is_open()) else { continue };
             for service in &group.services {
                 if let [task] = Vec::from_iter(claims(view.state, service))[..]
                     && view
-                        .board_of(task)
+                        .node_of(task)
                         .is_some_and(|it| it.id != home.id && it.state == NodeState::Ready)
                     && (TaskState::Starting..=TaskState::Running).contains(&task.status.state)
                     && is_movable(service, task)
@@ -203,7 +203,7 @@ impl<'a> Group<'a> {
     /// Narrows the nodes as the scheduler does, or a task that is moved would not arrive.
     fn single(view: &View<'_>, sidecars: &Sidecars<'_>, service: &'a Service) -> Self {
         let (state, spec) = (view.state, &*service.spec.task);
-        let usable = view.boards.iter().filter(|node| {
+        let usable = view.nodes.iter().filter(|node| {
             let is_there =
                 claims(state, service).any(|it| it.node == Some(node.id) && it.is_alive());
             let can_stay = is_there && node.state != NodeState::Down && !node.is_leaving;
@@ -260,7 +260,7 @@ impl<'a> Group<'a> {
         let services = [&self.services[..], &other.services].concat();
         let mut nodes = &self.nodes & &other.nodes;
         nodes.retain(|node| {
-            view.board(*node).is_some_and(|it| group_obstacle(it, &services).is_none())
+            view.node(*node).is_some_and(|it| group_obstacle(it, &services).is_none())
         });
         (ours.is_disjoint(&theirs) && !nodes.is_empty()).then(|| Self {
             services,
@@ -273,7 +273,7 @@ impl<'a> Group<'a> {
 
     /// The node that needs the fewest moves.
     fn best_node(&self, view: &View<'_>) -> Option<NodeId> {
-        let best = self.nodes.iter().filter_map(|node| view.board(*node)).min_by_key(|node| {
+        let best = self.nodes.iter().filter_map(|node| view.node(*node)).min_by_key(|node| {
             let tasks = self.services.iter().flat_map(|service| claims(view.state, service));
             let moves = tasks.filter(|task| task.node != Some(node.id)).count();
             let backups = self.apart_from_backups.iter().filter(|it| !it.contains(&node.id));

@@ -10,7 +10,7 @@ use bramble_cluster::{
 use super::task_counts::TaskCounts;
 use crate::{
     grouping::label,
-    view::{Board, View, host_ports, index_of},
+    view::{NodeInfo, View, host_ports, index_of},
 };
 
 /// Why a node cannot run a task. Explanations list the reasons in this order.
@@ -61,46 +61,46 @@ impl<'a> Demand<'a> {
         let mut occupied = Vec::new();
         if spec.placement.max_replicas_per_node != 0 || spec.writes_data() {
             let alive = view.state.tasks_in(service.id, slot).filter(|task| task.is_alive());
-            occupied.extend(alive.filter_map(|task| index_of(&view.boards, task.node?)));
+            occupied.extend(alive.filter_map(|task| index_of(&view.nodes, task.node?)));
             occupied.extend(counts.added_in(slot));
         }
         Self { service, spec, slot, occupied }
     }
 
     /// The candidate nodes: all of them, or a global slot's own node.
-    pub(super) fn boards(&self, boards: &[Board<'_>]) -> Range<usize> {
+    pub(super) fn nodes(&self, nodes: &[NodeInfo<'_>]) -> Range<usize> {
         match self.slot {
-            Slot::Node(node) => index_of(boards, node).map_or(0..0, |index| index..index + 1),
-            Slot::Replica(_) => 0..boards.len(),
+            Slot::Node(node) => index_of(nodes, node).map_or(0..0, |index| index..index + 1),
+            Slot::Replica(_) => 0..nodes.len(),
         }
     }
 
     /// Whether a node can run the task.
-    pub(super) fn fits(&self, boards: &[Board<'_>], index: usize, counts: &TaskCounts) -> bool {
-        self.refusal(boards, index, counts).is_none()
+    pub(super) fn fits(&self, nodes: &[NodeInfo<'_>], index: usize, counts: &TaskCounts) -> bool {
+        self.refusal(nodes, index, counts).is_none()
     }
 
     /// Why a node rejects the task (`it is drained`); `None` if it fits.
     pub(crate) fn objection(
         &self,
-        boards: &[Board<'_>],
+        nodes: &[NodeInfo<'_>],
         index: usize,
         counts: &TaskCounts,
     ) -> Option<String> {
-        let refusal = self.refusal(boards, index, counts)?;
-        Some(clause(refusal, None, boards[index].free(), self.spec))
+        let refusal = self.refusal(nodes, index, counts)?;
+        Some(clause(refusal, None, nodes[index].free(), self.spec))
     }
 
     /// Explains in one line why no node can run the task.
     pub(super) fn explain(&self, view: &View<'_>, counts: &TaskCounts) -> String {
-        let boards = &view.boards;
+        let nodes = &view.nodes;
         let mut refused: BTreeMap<Refusal<'_>, (usize, Resources)> = BTreeMap::new();
-        for index in self.boards(boards) {
-            let Some(refusal) = self.refusal(boards, index, counts) else { continue };
+        for index in self.nodes(nodes) {
+            let Some(refusal) = self.refusal(nodes, index, counts) else { continue };
             let (count, free) = refused.entry(refusal).or_default();
             *count += 1;
-            free.memory_bytes = free.memory_bytes.max(boards[index].free().memory_bytes);
-            free.nano_cpus = free.nano_cpus.max(boards[index].free().nano_cpus);
+            free.memory_bytes = free.memory_bytes.max(nodes[index].free().memory_bytes);
+            free.nano_cpus = free.nano_cpus.max(nodes[index].free().nano_cpus);
         }
         if refused.is_empty() {
             return "no suitable node: the cluster has no nodes".to_owned();
@@ -115,20 +115,20 @@ impl<'a> Demand<'a> {
     /// Why a node cannot run the task; `None` if it can. A task and its successor count as one.
     fn refusal<'b>(
         &self,
-        boards: &[Board<'b>],
+        nodes: &[NodeInfo<'b>],
         index: usize,
         counts: &TaskCounts,
     ) -> Option<Refusal<'b>> {
-        let (board, service, spec) = (&boards[index], self.service, self.spec);
-        if matches!(self.slot, Slot::Node(node) if node != board.node.id) {
+        let (node_info, service, spec) = (&nodes[index], self.service, self.spec);
+        if matches!(self.slot, Slot::Node(node) if node != node_info.node.id) {
             return Some(Refusal::NotReady);
         }
-        condition(board).or_else(|| hindrance(board, spec)).or_else(|| {
-            let free = board.free();
+        condition(node_info).or_else(|| hindrance(node_info, spec)).or_else(|| {
+            let free = node_info.free();
             let limit = spec.placement.max_replicas_per_node;
             let in_slot: u32 = self.occupied.iter().map(|it| u32::from(*it == index)).sum();
             let is_alone = service.spec.update.order == UpdateOrder::StopFirst;
-            if is_barred(board, spec) {
+            if is_barred(node_info, spec) {
                 Some(Refusal::Encryption)
             } else if is_alone && in_slot > 0 && spec.writes_data() {
                 Some(Refusal::Volume)
@@ -140,7 +140,7 @@ impl<'a> Demand<'a> {
                 Some(Refusal::TooMany)
             } else {
                 let mut ports = host_ports(service);
-                let taken = ports.find(|port| board.ports.contains(port));
+                let taken = ports.find(|port| node_info.ports.contains(port));
                 taken.map(|(port, protocol)| Refusal::Port(port, protocol))
             }
         })
@@ -148,19 +148,19 @@ impl<'a> Demand<'a> {
 }
 
 /// Whether a task would fit on a node once the service's old task there has stopped.
-pub(crate) fn fits_in_place_of(board: &Board<'_>, spec: &TaskSpec, old: &TaskSpec) -> bool {
-    let free = board.free();
+pub(crate) fn fits_in_place_of(node_info: &NodeInfo<'_>, spec: &TaskSpec, old: &TaskSpec) -> bool {
+    let free = node_info.free();
     let (new, old) = (&spec.resources, &old.resources);
-    condition(board).is_none()
-        && can_host(board, spec)
-        && !is_barred(board, spec)
+    condition(node_info).is_none()
+        && can_host(node_info, spec)
+        && !is_barred(node_info, spec)
         && new.reserved_memory_bytes <= free.memory_bytes.saturating_add(old.reserved_memory_bytes)
         && new.reserved_nano_cpus <= free.nano_cpus.saturating_add(old.reserved_nano_cpus)
 }
 
 /// Why services that share data could not all start on a node. The placement, failover and handover
 /// of replicated volumes share this test, and therefore their rehearsals.
-pub(crate) fn group_obstacle(node: &Board<'_>, services: &[&Service]) -> Option<String> {
+pub(crate) fn group_obstacle(node: &NodeInfo<'_>, services: &[&Service]) -> Option<String> {
     if node.node.spec.availability == Availability::Drain {
         return Some("it is drained".to_owned());
     }
@@ -198,27 +198,27 @@ pub(crate) fn group_obstacle(node: &Board<'_>, services: &[&Service]) -> Option<
 }
 
 /// Whether a task names an encrypted network and the node's kernel has no WireGuard.
-pub(crate) fn is_barred(board: &Board<'_>, spec: &TaskSpec) -> bool {
-    let mut named = spec.networks.iter().filter_map(|it| board.cluster.network(&it.target));
-    board.node.description.tunnel_key.is_none() && named.any(|it| it.spec.is_encrypted())
+pub(crate) fn is_barred(node_info: &NodeInfo<'_>, spec: &TaskSpec) -> bool {
+    let mut named = spec.networks.iter().filter_map(|it| node_info.cluster.network(&it.target));
+    node_info.node.description.tunnel_key.is_none() && named.any(|it| it.spec.is_encrypted())
 }
 
-fn condition(board: &Board<'_>) -> Option<Refusal<'static>> {
-    match board.state {
+fn condition(node_info: &NodeInfo<'_>) -> Option<Refusal<'static>> {
+    match node_info.state {
         NodeState::Down => return Some(Refusal::Down),
         NodeState::Unknown => return Some(Refusal::NotReady),
         NodeState::Ready => {}
     }
-    match board.node.spec.availability {
+    match node_info.node.spec.availability {
         Availability::Drain => Some(Refusal::Drained),
         Availability::Pause => Some(Refusal::Paused),
-        Availability::Active => board.is_leaving.then_some(Refusal::Leaving),
+        Availability::Active => node_info.is_leaving.then_some(Refusal::Leaving),
     }
 }
 
-fn hindrance<'a>(board: &Board<'a>, spec: &TaskSpec) -> Option<Refusal<'a>> {
-    let unmounted = || board.cluster.unmounted_disk(board.node, spec);
-    unfitness(board.node, spec).or_else(|| unmounted().map(|name| Refusal::Disk(name)))
+fn hindrance<'a>(node_info: &NodeInfo<'a>, spec: &TaskSpec) -> Option<Refusal<'a>> {
+    let unmounted = || node_info.cluster.unmounted_disk(node_info.node, spec);
+    unfitness(node_info.node, spec).or_else(|| unmounted().map(|name| Refusal::Disk(name)))
 }
 
 /// Why no node could run a task even if all were ready and idle.
@@ -241,8 +241,8 @@ pub fn unplaceable(state: &ClusterState, spec: &TaskSpec) -> Option<String> {
 
 /// Whether a node [`meets`] a task's requirements and has mounted its disks. Disks come and go, so
 /// only `meets` may decide which node's files a path refers to.
-pub(crate) fn can_host(board: &Board<'_>, spec: &TaskSpec) -> bool {
-    hindrance(board, spec).is_none()
+pub(crate) fn can_host(node_info: &NodeInfo<'_>, spec: &TaskSpec) -> bool {
+    hindrance(node_info, spec).is_none()
 }
 
 fn unfitness(node: &Node, spec: &TaskSpec) -> Option<Refusal<'static>> {

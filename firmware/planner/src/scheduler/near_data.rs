@@ -17,10 +17,10 @@ pub(super) fn find(
     counts: &TaskCounts,
     location: &Location,
 ) -> Option<Result<usize, String>> {
-    let boards = &view.boards;
+    let members = &view.nodes;
     let fitting = |nodes: &BTreeSet<NodeId>| -> BTreeSet<usize> {
-        let indexes = nodes.iter().filter_map(|node| index_of(boards, *node));
-        indexes.filter(|index| demand.fits(boards, *index, counts)).collect()
+        let indexes = nodes.iter().filter_map(|node| index_of(members, *node));
+        indexes.filter(|index| demand.fits(members, *index, counts)).collect()
     };
     let mut choices = location.required.as_ref().map(|(nodes, _)| fitting(nodes));
     for preferred in location.preferred.iter().map(fitting) {
@@ -32,7 +32,7 @@ pub(super) fn find(
     let choices = choices?;
     if choices.len() > 1 {
         let spread = rank::spread(view, &demand.spec.placement, &counts.claims);
-        let key = |index| rank::own_key(index, boards, counts);
+        let key = |index| rank::own_key(index, members, counts);
         return choices.into_iter().min_by(|one, other| spread.compare(*one, *other, key)).map(Ok);
     }
     Some(choices.first().copied().ok_or_else(|| {
@@ -47,9 +47,9 @@ fn explain(
     location: &Location,
 ) -> Option<String> {
     let (nodes, name) = location.required.as_ref()?;
-    let index = index_of(&view.boards, *nodes.first()?)?;
+    let index = index_of(&view.nodes, *nodes.first()?)?;
     let (host, reason) =
-        (view.boards[index].name(), demand.objection(&view.boards, index, counts)?);
+        (view.nodes[index].name(), demand.objection(&view.nodes, index, counts)?);
     let remedy = if name.starts_with('/') {
         format!("copy the files and run `bramble volume use {name} --node NODE`")
     } else {

@@ -12,7 +12,7 @@ use bramble_cluster::{NodeId, Placement, TaskSpec};
 use super::{filter::Demand, task_counts::TaskCounts};
 use crate::{
     grouping::Grouping,
-    view::{Board, View, index_of},
+    view::{NodeInfo, View, index_of},
 };
 
 /// The number of recent failures that lowers a node's rank.
@@ -36,20 +36,20 @@ pub(crate) struct Gain(Reverse<usize>, u32);
 /// The [`Gain`] level for the service's task count per node.
 const SERVICE_LEVEL: usize = usize::MAX - 1;
 /// The [`Gain`] level for the total task count per node.
-const BOARD_LEVEL: usize = usize::MAX;
+const NODE_LEVEL: usize = usize::MAX;
 
 /// Sums the service's per-node task counts by group.
 pub(crate) fn spread(view: &View<'_>, placement: &Placement, claims: &[u32]) -> Spread {
     let grouping = view.grouping(&placement.preferences);
-    let boards = grouping.ends.iter().map(|[first, last]| &grouping.order[*first..=*last]);
-    let tasks = boards.map(|boards| boards.iter().map(|index| claims[*index]).sum()).collect();
+    let nodes = grouping.ends.iter().map(|[first, last]| &grouping.order[*first..=*last]);
+    let tasks = nodes.map(|nodes| nodes.iter().map(|index| claims[*index]).sum()).collect();
     Spread { grouping, tasks }
 }
 
 /// A node's sort key, ignoring spread preferences.
-pub(crate) fn own_key(index: usize, boards: &[Board<'_>], task_counts: &TaskCounts) -> OwnKey {
+pub(crate) fn own_key(index: usize, nodes: &[NodeInfo<'_>], task_counts: &TaskCounts) -> OwnKey {
     let failures = task_counts.failures[index] / FAILURES;
-    (failures, task_counts.claims[index], boards[index].tasks)
+    (failures, task_counts.claims[index], nodes[index].tasks)
 }
 
 /// If the `best` node lacks a task's image: the nodes that have it and spread the service as well.
@@ -60,17 +60,17 @@ pub(super) fn holders_as_good(
     best: usize,
 ) -> Option<BTreeSet<NodeId>> {
     let holders = &view.state.image(&spec.container.image)?.holders;
-    if holders.contains(&view.boards[best].id) {
+    if holders.contains(&view.nodes[best].id) {
         return None;
     }
     let spread = spread(view, &spec.placement, &counts.claims);
     let key = |index| {
-        let (failures, claims, _) = own_key(index, &view.boards, counts);
+        let (failures, claims, _) = own_key(index, &view.nodes, counts);
         (failures, claims, index == best)
     };
-    let indexes = holders.iter().filter_map(|node| index_of(&view.boards, *node));
+    let indexes = holders.iter().filter_map(|node| index_of(&view.nodes, *node));
     let as_good = indexes.filter(|index| spread.compare(*index, best, key).is_lt());
-    Some(as_good.map(|index| view.boards[index].id).collect())
+    Some(as_good.map(|index| view.nodes[index].id).collect())
 }
 
 impl Spread {
@@ -100,14 +100,14 @@ impl Spread {
     /// Finds the best node by a linear scan.
     pub(crate) fn best(
         &self,
-        boards: &[Board<'_>],
+        nodes: &[NodeInfo<'_>],
         demand: &Demand<'_>,
         counts: &TaskCounts,
     ) -> Option<usize> {
-        let key = |index| own_key(index, boards, counts);
-        demand.boards(boards).fold(None, |best, index| {
+        let key = |index| own_key(index, nodes, counts);
+        demand.nodes(nodes).fold(None, |best, index| {
             let is_better = best.is_none_or(|best| self.compare(index, best, key).is_lt());
-            if is_better && demand.fits(boards, index, counts) { Some(index) } else { best }
+            if is_better && demand.fits(nodes, index, counts) { Some(index) } else { best }
         })
     }
 
@@ -119,7 +119,7 @@ impl Spread {
         &self,
         from: usize,
         to: usize,
-        boards: &[Board<'_>],
+        nodes: &[NodeInfo<'_>],
         task_counts: &TaskCounts,
     ) -> Option<Gain> {
         let groups = self.grouping.of(from).iter().zip(self.grouping.of(to)).enumerate();
@@ -128,7 +128,7 @@ impl Spread {
             .map(|(level, (here, there))| (level, self.tasks[*here], self.tasks[*there]));
         let counts = groups.chain([
             (SERVICE_LEVEL, task_counts.claims[from], task_counts.claims[to]),
-            (BOARD_LEVEL, boards[from].tasks, boards[to].tasks),
+            (NODE_LEVEL, nodes[from].tasks, nodes[to].tasks),
         ]);
         for (level, here, there) in counts {
             match here.checked_sub(there) {

@@ -25,17 +25,17 @@ pub(crate) struct TaskCounts {
 
 impl TaskCounts {
     pub(crate) fn of(view: &View<'_>, service: &Service) -> Self {
-        let (boards, tally) = (&view.boards, view.tally.service(service.id));
-        let place = |task: &Task| index_of(boards, task.node?);
+        let (nodes, tally) = (&view.nodes, view.tally.service(service.id));
+        let place = |task: &Task| index_of(nodes, task.node?);
         // Both lists are sorted by node ID.
-        let (mut claims, mut index) = (vec![0; boards.len()], 0);
+        let (mut claims, mut index) = (vec![0; nodes.len()], 0);
         for (node, count) in &tally.claims {
-            index += boards[index..].iter().take_while(|board| board.id < *node).count();
-            if boards.get(index).is_some_and(|board| board.id == *node) {
+            index += nodes[index..].iter().take_while(|node_info| node_info.id < *node).count();
+            if nodes.get(index).is_some_and(|node_info| node_info.id == *node) {
                 claims[index] = *count;
             }
         }
-        let mut failures = vec![0; boards.len()];
+        let mut failures = vec![0; nodes.len()];
         let failed = tally.failed.keys().filter_map(|id| view.state.task(*id)).filter(|task| {
             task.spec_version == service.spec_version
                 && view.now.since(task.status.since) < FAILURE_MEMORY
@@ -47,11 +47,11 @@ impl TaskCounts {
         let mut alive = claims.clone();
         // Tasks that are being replaced elsewhere do not count towards the spread.
         if !service.spec.task.writes_data() || service.spec.may_leave_volumes() {
-            let down = claims.iter_mut().zip(boards).filter(|(_, it)| it.state == NodeState::Down);
+            let down = claims.iter_mut().zip(nodes).filter(|(_, it)| it.state == NodeState::Down);
             down.for_each(|(count, _)| *count = 0);
         }
         for (node, count) in &tally.ending {
-            index_of(boards, *node).inspect(|index| alive[*index] += count);
+            index_of(nodes, *node).inspect(|index| alive[*index] += count);
         }
         Self { claims, alive, failures, next_failure_expiry, added: Vec::new() }
     }
@@ -62,7 +62,7 @@ impl TaskCounts {
         let withdrawn = view.tasks_of(service.id).iter().filter(|task| {
             task.is_alive() && task.desired == DesiredState::Running && draft.is_withdrawn(task.id)
         });
-        for index in withdrawn.filter_map(|task| index_of(&view.boards, task.node?)) {
+        for index in withdrawn.filter_map(|task| index_of(&view.nodes, task.node?)) {
             counts.claims[index] = counts.claims[index].saturating_sub(1);
         }
         counts

@@ -1,7 +1,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    BoardDevice, Command, Constraint, ConstraintOperator, ENCRYPTED_OPTION, NetworkAttachment,
+    NodeDevice, Command, Constraint, ConstraintOperator, ENCRYPTED_OPTION, NetworkAttachment,
     NetworkId, NetworkSpec, NodeDescription, PortConfig, PortProtocol, PublishMode, ServiceId,
     TaskSpec, TaskState, UpdateOrder, UsbDevice,
 };
@@ -37,16 +37,16 @@ fn room(value: &str) -> Constraint {
 #[test]
 fn every_filter_gives_a_one_line_reason() {
     let mut world = World::new(4);
-    for board in [2, 3, 4] {
-        world.label(board, "room", "kitchen");
+    for node in [2, 3, 4] {
+        world.label(node, "room", "kitchen");
     }
     create(&mut world, "full", 1, |task| {
         task.resources.reserved_memory_bytes = 924 * MIB;
         task.placement.constraints = vec![room("kitchen")];
     });
     let full = world.state.tasks().values().next().unwrap().node.unwrap();
-    for board in [2, 3, 4].into_iter().filter(|board| id(*board) != full) {
-        world.drain(board);
+    for node in [2, 3, 4].into_iter().filter(|node| id(*node) != full) {
+        world.drain(node);
     }
     let service = create(&mut world, "web", 1, |task| {
         task.resources.reserved_memory_bytes = 512 * MIB;
@@ -142,8 +142,8 @@ fn tasks_with_the_same_host_port_go_to_different_nodes() {
 #[test]
 fn tasks_are_spread_over_the_values_of_a_label_before_the_nodes() {
     let mut world = World::new(4);
-    for (board, room) in [(1, "attic"), (2, "attic"), (3, "attic"), (4, "cellar")] {
-        world.label(board, "room", room);
+    for (node, room) in [(1, "attic"), (2, "attic"), (3, "attic"), (4, "cellar")] {
+        world.label(node, "room", room);
     }
     let service = create(&mut world, "web", 6, |task| {
         task.placement
@@ -234,12 +234,12 @@ fn a_node_whose_kernel_has_no_wireguard_runs_no_task_of_an_encrypted_network() {
 #[test]
 fn a_task_follows_its_device_to_another_node() {
     let mut world = World::new(3);
-    let stick = BoardDevice {
+    let stick = NodeDevice {
         path: "/dev/ttyUSB0".to_owned(),
         usb: Some(UsbDevice { vendor: 0x10c4, product: 0xea60, serial: "7".to_owned() }),
-        ..BoardDevice::default()
+        ..NodeDevice::default()
     };
-    let plug = |world: &mut World, number: u128, devices: Vec<BoardDevice>| {
+    let plug = |world: &mut World, number: u128, devices: Vec<NodeDevice>| {
         let description = world.state.node(id(number)).unwrap().description.clone();
         let description = NodeDescription { devices, ..description };
         world.apply(vec![Command::DescribeNode { id: id(number), description }]);
@@ -269,10 +269,10 @@ fn a_node_at_its_limit_takes_the_successor_of_its_own_task_and_no_other() {
     let mut world = World::new(4);
     let service = create(&mut world, "web", 4, |task| task.placement.max_replicas_per_node = 1);
     // Load the nodes so that those of the last slots rank first.
-    for (board, replicas) in [(1, 3), (2, 2), (3, 1)] {
-        world.label(board, "room", &board.to_string());
-        create(&mut world, &format!("load{board}"), replicas, |task| {
-            task.placement.constraints.push(room(&board.to_string()));
+    for (node, replicas) in [(1, 3), (2, 2), (3, 1)] {
+        world.label(node, "room", &node.to_string());
+        create(&mut world, &format!("load{node}"), replicas, |task| {
+            task.placement.constraints.push(room(&node.to_string()));
         });
     }
     let places = |world: &World| {

@@ -64,7 +64,7 @@ impl ReportBasis {
         // A report has no effect on a volume while the node has an image of it.
         let known =
             known.filter(|it| it.replication.is_none() && !survey.is_retiring(node, it.copy.id));
-        let known = known.map(|it| (it.copy.id, it.version, map.boards.contains_key(&it.node)));
+        let known = known.map(|it| (it.copy.id, it.version, map.nodes.contains_key(&it.node)));
         let copies = disk.iter().map(|local| local.copy.clone()).collect();
         Self { survey: survey.version, copies, known: known.collect() }
     }
@@ -76,7 +76,7 @@ pub fn paths_to_probe(node: NodeId, map: &NetworkMap) -> BTreeSet<String> {
     let own = own.filter(|it| !it.users.is_empty() || it.copy.is_shared || it.is_new());
     let surveyed = map.survey.iter().flat_map(|survey| &survey.names);
     // A disk may have come from another node.
-    let hostname = map.boards.get(&node).map_or("", |board| &board.hostname);
+    let hostname = map.nodes.get(&node).map_or("", |node_info| &node_info.hostname);
     let disks =
         map.disks.values().filter(|disk| !disk.is_share() && disk.belongs_on(node, hostname));
     let moved = disks.flat_map(|disk| {
@@ -131,6 +131,6 @@ fn is_obsolete(map: &NetworkMap, volume: &Volume, local: &LocalCopy) -> bool {
     let is_safe = volume.state == VolumeState::Ready
         && volume.replication.is_none()
         && volume.copy.name == local.copy.name
-        && map.boards.get(&volume.node).is_some_and(|holder| holder.is_ready);
+        && map.nodes.get(&volume.node).is_some_and(|holder| holder.is_ready);
     is_safe && (epoch < volume.copy.epoch || (is_aborted && local.is_untouched))
 }

@@ -19,14 +19,14 @@ use crate::{draft::Draft, plan::Subject, timing::VERIFY_INTERVAL, view::View};
 /// Takes each replicated volume one step further.
 pub(super) fn reconcile(view: &View<'_>, draft: &mut Draft<'_>) {
     // The next plan follows at once, and finds the new verdicts in the state.
-    if view.boards.iter().any(|node| node.state != node.node.status.state) {
+    if view.nodes.iter().any(|node| node.state != node.node.status.state) {
         return;
     }
     let mut requested = requests::commands(view.state);
     for (volume, replication) in view.state.volumes().replicated() {
         let Some(step) = next_step(view, volume, replication, draft) else { continue };
         if let Step::Nominate(Some(node)) | Step::Place(node) = step
-            && let Some(host) = view.board(node)
+            && let Some(host) = view.node(node)
         {
             let action = if step == Step::Place(node) { "gets a copy of" } else { "takes over" };
             draft.reason(
@@ -83,7 +83,7 @@ fn next_step(
         if placement.can_revert() {
             return Some(Step::Revert);
         }
-        let is_up = |node: &NodeId| view.board(*node).is_some_and(|it| it.state != NodeState::Down);
+        let is_up = |node: &NodeId| view.node(*node).is_some_and(|it| it.state != NodeState::Down);
         let forced =
             replication.nominee.filter(|node| replication.forced == Some(*node) && is_up(node));
         let nominee = forced.or_else(|| placement.successor());

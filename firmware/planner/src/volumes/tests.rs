@@ -67,7 +67,7 @@ impl Site {
             self.world.live_for(Duration::from_secs(1));
             let map = network_map(&self.world.state, 1);
             for (&node, _) in
-                map.boards.iter().filter(|(_, it)| it.is_ready && map.survey.is_some())
+                map.nodes.iter().filter(|(_, it)| it.is_ready && map.survey.is_some())
             {
                 let disk = self
                     .copies(node)

@@ -16,7 +16,7 @@ use crate::{
     health::{self, Kind},
     heard::Heard,
     ingress::{self, RouteState},
-    view::{Board, Group, View},
+    view::{NodeInfo, Group, View},
 };
 
 /// The maximum number of tasks that are listed by name for each node.
@@ -74,12 +74,12 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
         (false, format!("{}{}", of_all(replicas, &name), why.unwrap_or_default()))
     };
     let mut facts = slots.troubles;
-    facts.extend(slots.running.into_iter().map(|(board, tasks)| {
+    facts.extend(slots.running.into_iter().map(|(node_info, tasks)| {
         let text = match tasks.len() {
             ..=NAMED => format!("runs {}", tasks.join(", ")),
             number => format!("runs {number} tasks"),
         };
-        fact(board, text)
+        fact(node_info, text)
     }));
     if facts.is_empty() && replicas.desired == 0 && service.spec.mode.is_global() {
         facts = refusals(&view, service);
@@ -129,8 +129,8 @@ impl Slots {
             let name = called(task);
             let status_summary = status_summary(view, task);
             if status_summary.is_fine && task.status.state == TaskState::Running {
-                let board = view.board_of(task).map_or("", Board::name);
-                slots.running.entry(board.to_owned()).or_default().push(name);
+                let node_info = view.node_of(task).map_or("", NodeInfo::name);
+                slots.running.entry(node_info.to_owned()).or_default().push(name);
             } else if !status_summary.is_fine {
                 let text = format!("{}{}", status_summary.text, last_failure(view, task));
                 slots.troubles.push(fact(name, text));
@@ -169,11 +169,11 @@ fn job(view: &View<'_>, service: &Service, completed: usize, running: usize) -> 
 
 /// Why no node has a task of a global service.
 fn refusals(view: &View<'_>, service: &Service) -> Vec<Fact> {
-    let refused = view.boards.iter().filter_map(|board| {
-        let slot = Slot::Node(board.node.id);
+    let refused = view.nodes.iter().filter_map(|node_info| {
+        let slot = Slot::Node(node_info.node.id);
         let mut found = objections(view, service, slot);
-        let (_, objection) = found.find(|(candidate, _)| candidate.node.id == board.node.id)?;
-        Some(fact(board.name(), objection?))
+        let (_, objection) = found.find(|(candidate, _)| candidate.node.id == node_info.node.id)?;
+        Some(fact(node_info.name(), objection?))
     });
     refused.collect()
 }

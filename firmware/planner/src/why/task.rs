@@ -16,7 +16,7 @@ use crate::{
     heard::Heard,
     orchestrator::restart,
     scheduler::{colocation::Links, filter::Demand, task_counts::TaskCounts},
-    view::{Board, View},
+    view::{NodeInfo, View},
     volumes::{data_name, handover, location::Locator},
 };
 
@@ -46,11 +46,11 @@ pub(super) struct StatusSummary {
 /// Describes a task's status and what it waits for.
 pub(super) fn status_summary(view: &View<'_>, task: &Task) -> StatusSummary {
     let status = &task.status;
-    let board = view.board_of(task);
-    let on = board.map_or("a removed node", Board::name);
+    let node_info = view.node_of(task);
+    let on = node_info.map_or("a removed node", NodeInfo::name);
     let (span, error) = (span(view.now.since(status.since)), because(&status.error));
     let is_wanted = task.desired == DesiredState::Running;
-    let is_down = board.is_some_and(|board| board.state == NodeState::Down);
+    let is_down = node_info.is_some_and(|node_info| node_info.state == NodeState::Down);
     let (is_fine, text) = match status.state {
         state if state.is_terminal() => return ended(view, task, on),
         _ if is_down && !is_wanted => (true, format!("was on {on}, which is down")),
@@ -133,8 +133,8 @@ fn ended(view: &View<'_>, task: &Task, on: &str) -> StatusSummary {
 /// Why the task was created, unless its slot was new.
 fn origin(view: &View<'_>, task: &Task) -> Option<String> {
     let before = before(view.state, task);
-    let from = before.and_then(|before| view.board_of(before));
-    let name = from.map_or("another node", Board::name);
+    let from = before.and_then(|before| view.node_of(before));
+    let name = from.map_or("another node", NodeInfo::name);
     Some(match task.cause {
         TaskCause::Created => return None,
         TaskCause::Updated => format!("was recreated because {} was updated", task.service_name),
@@ -152,9 +152,9 @@ fn origin(view: &View<'_>, task: &Task) -> Option<String> {
 }
 
 /// Why tasks leave a node, if the state still shows it.
-fn departure(board: &Board<'_>) -> String {
-    let node = board.node;
-    match (board.state, node.spec.availability) {
+fn departure(node_info: &NodeInfo<'_>) -> String {
+    let node = node_info.node;
+    match (node_info.state, node.spec.availability) {
         _ if node.has_left => ", which left the cluster".to_owned(),
         (NodeState::Down, _) => format!(", which is down{}", because(&node.status.message)),
         (_, Availability::Drain) => ", which is drained".to_owned(),
@@ -164,10 +164,10 @@ fn departure(board: &Board<'_>) -> String {
 
 /// Why a task is on its node, and whether the other nodes could run it.
 fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
-    let own = view.board_of(task);
-    if let (Slot::Node(_), Some(board)) = (task.slot, own) {
+    let own = view.node_of(task);
+    if let (Slot::Node(_), Some(node_info)) = (task.slot, own) {
         let text = format!("runs one task of {}, like every eligible node", service.spec.name);
-        return vec![fact(board.name(), text)];
+        return vec![fact(node_info.name(), text)];
     }
     let (state, spec, slot) = (view.state, &*task.spec, task.slot);
     let locator = Locator { state, volumes: state.volumes(), service, spec, slot };
@@ -182,15 +182,15 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
         Slot::Node(node) => Some(node),
         Slot::Replica(_) => view.state.required_node(service, task.slot).map(|node| node.id),
     };
-    let others = objections(view, service, task.slot).filter(|(board, _)| {
-        Some(board.node.id) != task.node && only.is_none_or(|only| only == board.node.id)
+    let others = objections(view, service, task.slot).filter(|(node_info, _)| {
+        Some(node_info.node.id) != task.node && only.is_none_or(|only| only == node_info.node.id)
     });
-    for (board, objection) in others {
+    for (node_info, objection) in others {
         could += usize::from(objection.is_none());
         let text = objection.unwrap_or_else(|| "is also eligible".to_owned());
-        facts.push(fact(board.name(), text));
+        facts.push(fact(node_info.name(), text));
     }
-    let Some(board) = own else { return facts };
+    let Some(node_info) = own else { return facts };
     let volume = data_name(view.state, task);
     let preferences = &service.spec.task.placement.preferences;
     let is_replicated =
@@ -202,7 +202,7 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
         (Some(volume), _) if view.state.is_kept_by_volume(task) => {
             format!("has its volume {volume}, so the task stays there")
         }
-        _ if could == 0 && view.boards.len() > 1 => {
+        _ if could == 0 && view.nodes.len() > 1 => {
             "is currently the only eligible node".to_owned()
         }
         _ if Links::of(state).members().contains_key(&service.id) => {
@@ -214,7 +214,7 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
         ),
         _ => "was the least loaded eligible node at the time".to_owned(),
     };
-    facts.insert(0, fact(board.name(), text));
+    facts.insert(0, fact(node_info.name(), text));
     facts
 }
 
@@ -223,9 +223,9 @@ pub(super) fn objections<'v, 'a>(
     view: &'v View<'a>,
     service: &'v Service,
     slot: Slot,
-) -> impl Iterator<Item = (&'v Board<'a>, Option<String>)> {
+) -> impl Iterator<Item = (&'v NodeInfo<'a>, Option<String>)> {
     let counts = TaskCounts::of(view, service);
     let demand = Demand::new(view, service, &service.spec.task, slot, &counts);
-    let boards = view.boards.iter().enumerate();
-    boards.map(move |(index, board)| (board, demand.objection(&view.boards, index, &counts)))
+    let nodes = view.nodes.iter().enumerate();
+    nodes.map(move |(index, node_info)| (node_info, demand.objection(&view.nodes, index, &counts)))
 }

@@ -4,7 +4,7 @@ use bramble_cluster::{
     Availability, Constraint, ConstraintOperator, RestartCondition, ServiceMode, TaskState,
 };
 
-use super::{Decision, Explanation, why_board, why_service, why_task};
+use super::{Decision, Explanation, why_node, why_service, why_task};
 use crate::{
     plan::{Reason, Subject},
     world::{MIB, World, id, spec},
@@ -22,8 +22,8 @@ fn of_task(world: &World, service: bramble_cluster::ServiceId) -> Explanation {
     why_task(&world.state, world.now, &world.claims(service)[0])
 }
 
-fn of_board(world: &World, number: u128) -> Explanation {
-    why_board(&world.state, world.now, world.state.node(id(number)).expect("it exists"))
+fn of_node(world: &World, number: u128) -> Explanation {
+    why_node(&world.state, world.now, world.state.node(id(number)).expect("it exists"))
 }
 
 #[test]
@@ -160,13 +160,13 @@ fn a_node_explains_its_state_and_waiting_tasks() {
     everywhere.mode = ServiceMode::Global;
     world.create(everywhere);
     world.live();
-    assert_eq!(of_board(&world, 2).answer, "pi-2 is active and runs 1 task.");
+    assert_eq!(of_node(&world, 2).answer, "pi-2 is active and runs 1 task.");
     world.change_node(2, |spec| spec.availability = Availability::Pause);
     let paused = "pi-2 is paused: it accepts no new tasks. It runs 1 task.";
-    assert_eq!(of_board(&world, 2).answer, paused);
+    assert_eq!(of_node(&world, 2).answer, paused);
     world.lose(2);
     world.live();
-    let why = of_board(&world, 2);
+    let why = of_node(&world, 2);
     assert!(!why.is_fine);
     assert_eq!(why.answer, "pi-2 has been down for 0 s: no heartbeat received for 61.5 s.");
     let waiting = "everywhere: is on pi-2, which is down, and resumes when that node returns";

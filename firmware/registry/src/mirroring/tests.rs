@@ -1,7 +1,7 @@
 use axum::{Router, body::Body, http::Request};
 use bramble_api::{
     Client as Asking, Connections,
-    fixture::{Answer, FakeBoard, World},
+    fixture::{Answer, FakeNode, World},
 };
 use bramble_images::{
     FileContent, ImageBuilder, ImageStore, ImageStoreOptions, Proxies, Registries, RegistryOptions,
@@ -35,7 +35,7 @@ async fn ask(world: &World, path: &str, is_mirror: bool) -> Answer {
     if is_mirror {
         request.extensions_mut().insert(AsMirror);
     }
-    world.board(1).request(request).await
+    world.node(1).request(request).await
 }
 
 #[tokio::test]
@@ -43,7 +43,7 @@ async fn ask(world: &World, path: &str, is_mirror: bool) -> Answer {
 async fn a_missing_image_is_fetched_from_upstream_and_cached() {
     let far = World::with_routes(1, &[crate::routes]);
     for name in ["tool", "team/web", "team/later"] {
-        assert_eq!(far.board(1).send("POST", "/images/load", archive(name)).await.status, 200);
+        assert_eq!(far.node(1).send("POST", "/images/load", archive(name)).await.status, 200);
     }
     let (address, serving) = serve(far.router(1)).await;
     let directory = tempfile::tempdir().expect("a directory");
@@ -54,7 +54,7 @@ async fn a_missing_image_is_fetched_from_upstream_and_cached() {
     let options = ImageStoreOptions { registries, ..ImageStoreOptions::new(directory.path()) };
     let images = ImageStore::open(options).expect("a store");
     let world = World::with_routes(1, &[crate::routes]);
-    world.add_board(1, FakeBoard { images: Some(images), ..FakeBoard::new(1) });
+    world.add_node(1, FakeNode { images: Some(images), ..FakeNode::new(1) });
 
     let path = "/v2/library/tool/manifests/latest";
     assert_eq!(ask(&world, path, false).await.status, 404, "only the mirror port mirrors");
@@ -69,7 +69,7 @@ async fn a_missing_image_is_fetched_from_upstream_and_cached() {
     // Once the cluster registry has `team`, upstream repositories below it are not mirrored.
     assert_eq!(ask(&world, "/v2/team/web/manifests/latest", true).await.status, 200);
     let own = archive("localhost:5000/team/own");
-    assert_eq!(world.board(1).send("POST", "/images/load", own).await.status, 200);
+    assert_eq!(world.node(1).send("POST", "/images/load", own).await.status, 200);
     assert_eq!(ask(&world, "/v2/team/later/manifests/latest", true).await.status, 404);
 
     serving.abort();

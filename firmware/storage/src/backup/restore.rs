@@ -96,7 +96,7 @@ impl Backups {
         let (map, node) = (self.cluster.map(), self.cluster.node());
         let (layout, name) = (self.engine.supervisor().layout().clone(), name.to_owned());
         on_thread(move || {
-            let hostname = map.boards.get(&node).map_or("", |known| &known.hostname);
+            let hostname = map.nodes.get(&node).map_or("", |known| &known.hostname);
             probe_volume(&layout, (node, hostname), &name).map_err(cannot("read the volume"))
         })
         .await

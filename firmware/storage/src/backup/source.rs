@@ -181,7 +181,7 @@ impl Backups {
     /// Where a bind source is on this node, or would be created.
     pub(super) fn bind_directory(&self, name: &str) -> PathBuf {
         let (map, node) = (self.cluster.map(), self.cluster.node());
-        let path = path_on_node(name, node, map.boards.get(&node).map_or("", |it| &it.hostname));
+        let path = path_on_node(name, node, map.nodes.get(&node).map_or("", |it| &it.hostname));
         let layout = self.engine.supervisor().layout();
         let on_disk = DiskPath::of(layout, Path::new(&path)).map(|it| it.path);
         on_disk.or_else(|| host_path(layout, Path::new(&path))).unwrap_or_else(|| {

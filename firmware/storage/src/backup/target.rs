@@ -85,7 +85,7 @@ impl Backups {
         let BackupTarget::Volume { node: Some(name), .. } = target else { return Ok(None) };
         let map = self.cluster.map();
         let named = map
-            .boards
+            .nodes
             .iter()
             .filter(|(id, it)| it.names().any(|own| own == name) || id.to_string() == *name);
         // A replaced node may still be listed under the same host name.

@@ -113,7 +113,7 @@ impl Backups {
 
     fn unrecognized(&self, location: &str) -> BackupError {
         let map = self.cluster.map();
-        let node = map.boards.get(&self.cluster.node());
+        let node = map.nodes.get(&self.cluster.node());
         let option = node.map(|node| format!(" --node {}", node.hostname)).unwrap_or_default();
         BackupError::Conflict(format!(
             "the disk or share of {location} is not mounted; to use what is there now, run `bramble \

@@ -81,7 +81,7 @@ pub(super) fn minor_of(map: &NetworkMap, node: NodeId, id: VolumeId) -> Option<u
     retired(map, node, id).map(|it| it.minor).or_else(|| {
         let replication = map.volumes.get(&id)?.replication.as_ref()?;
         // The image of a removed node may be here, if this node has joined again.
-        let may_be_here = |holder: &NodeId| *holder == node || !map.boards.contains_key(holder);
+        let may_be_here = |holder: &NodeId| *holder == node || !map.nodes.contains_key(holder);
         replication.copies.keys().any(may_be_here).then_some(replication.minor)
     })
 }
@@ -171,7 +171,7 @@ impl Worker {
         if replication.is_serving() && job.is_none() && !is_stuck {
             self.end_conversion(replication.epoch).await?;
         }
-        let peer = replication.peer_of(node).and_then(|(peer, _)| map.boards.get(&peer));
+        let peer = replication.peer_of(node).and_then(|(peer, _)| map.nodes.get(&peer));
         let address = peer.and_then(|it| it.addresses.first());
         let endpoint = address.map(|it| SocketAddr::new(it.ip(), replication.port()));
         if endpoint.is_some() && std::mem::replace(&mut self.endpoint, endpoint) != endpoint {

@@ -8,7 +8,7 @@ use crate::Workload;
 
 fn request(spec: EffectiveSpec) -> ContainerRequest {
     let id = ContainerId::from_random(1);
-    Workload::new(id, Owner::Board, spec, "/".into(), NetworkMode::Board).request().unwrap()
+    Workload::new(id, Owner::Standalone, spec, "/".into(), NetworkMode::Host).request().unwrap()
 }
 
 /// Sends a task's specification along the whole path to the supervisor's request.
@@ -198,7 +198,7 @@ fn every_setting_of_a_task_reaches_the_supervisor() {
         privileges.is_privileged && privileges.is_unconfined && privileges.has_no_new_privileges
     );
     assert_eq!(privileges.masked_paths, Some(Vec::new()));
-    assert_eq!((sharing.processes, sharing.ipc), (Namespace::Board, Namespace::Own));
+    assert_eq!((sharing.processes, sharing.ipc), (Namespace::Host, Namespace::Own));
 }
 
 #[test]

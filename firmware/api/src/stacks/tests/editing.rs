@@ -11,11 +11,11 @@ const WEB: &str = "services:\n  web:\n    image: whoami\n";
 
 /// All requests go to the second node, which forwards them to the leader.
 async fn post(world: &World, rest: &str, body: &Value) -> Answer {
-    world.board(2).post(unique(&format!("/bramble/stacks/shop{rest}")), body).await
+    world.node(2).post(unique(&format!("/bramble/stacks/shop{rest}")), body).await
 }
 
 async fn get(world: &World, rest: &str) -> Answer {
-    world.board(2).get(unique(&format!("/bramble/stacks/shop{rest}"))).await
+    world.node(2).get(unique(&format!("/bramble/stacks/shop{rest}"))).await
 }
 
 fn web_with(more: &str) -> Value {
@@ -70,7 +70,7 @@ async fn the_plan_names_a_directory_that_is_too_large_to_store() {
 async fn errors_have_their_file_and_line_and_name_missing_files() {
     let world = World::new(2);
     let port = "    hostname: web\n    ports: ['8080:80']";
-    assert_eq!(world.board(1).post("/bramble/stacks/other", &web_with(port)).await.status, 200);
+    assert_eq!(world.node(1).post("/bramble/stacks/other", &web_with(port)).await.status, 200);
     let file = |path: &str, content: &[u8]| {
         let mut files = json!({"compose.yaml": BASE64_STANDARD.encode(WEB)});
         files[path] = json!(BASE64_STANDARD.encode(content));

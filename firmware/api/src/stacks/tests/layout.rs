@@ -13,7 +13,7 @@ fn web(volumes: &str) -> String {
 async fn send(world: &World, query: &str, compose: &str, files: &[&str]) -> Answer {
     let files: Value = files.iter().map(|path| (*path, "eA==")).collect();
     let body = json!({"Compose": compose, "Files": files});
-    world.board(1).post(unique(&format!("/bramble/stacks/shop{query}")), &body).await
+    world.node(1).post(unique(&format!("/bramble/stacks/shop{query}")), &body).await
 }
 
 async fn accepted(world: &World, query: &str, compose: &str, files: &[&str]) -> Value {
@@ -31,7 +31,7 @@ async fn assert_plan(world: &World, compose: &str, status: u16, expected: &str) 
 
 /// `VOLUME:SUBPATH` for each mount of `shop_web`.
 async fn mounts(world: &World) -> Vec<String> {
-    let service = world.board(1).get(unique("/services/shop_web")).await.json();
+    let service = world.node(1).get(unique("/services/shop_web")).await.json();
     let describe = |mount: &Value| {
         let parts = [&mount["Source"], &mount["VolumeOptions"]["Labels"]["bramble.subpath"]];
         parts.map(|part| part.as_str().unwrap_or_default()).join(":")
@@ -49,10 +49,10 @@ fn from_docker(kind: &str, source: &str) -> Value {
 }
 
 async fn update(world: &World, spec: &Value) -> Answer {
-    let service = world.board(1).get(unique("/services/shop_web")).await.json();
+    let service = world.node(1).get(unique("/services/shop_web")).await.json();
     let path =
         format!("/services/{}/update?version={}", unique("shop_web"), service["Version"]["Index"]);
-    world.board(1).post(&path, spec).await
+    world.node(1).post(&path, spec).await
 }
 
 fn leave_data(world: &World, node: u8, path: &str) {
@@ -136,7 +136,7 @@ async fn a_stack_does_not_start_empty_while_a_node_cannot_be_searched() {
 #[tokio::test]
 async fn the_directory_that_a_task_runs_on_is_adopted() {
     let (world, compose) = (World::new(2), web("./data:/data"));
-    let service = create(&world.board(1), &from_docker("bind", unique("/laptop/data"))).await;
+    let service = create(&world.node(1), &from_docker("bind", unique("/laptop/data"))).await;
     leave_data(&world, 1, unique("laptop/data"));
     leave_data(&world, 2, unique("laptop/data"));
     assert_plan(&world, &compose, 400, "may have data from an earlier deployment").await;
@@ -167,7 +167,7 @@ async fn external_volumes_and_driver_options_are_checked_on_all_nodes() {
     let world = World::new(2);
     let with = |volume: &str| format!("{}volumes: {{nas: {{name: nas, {volume}}}}}", web("nas:/a"));
     assert_plan(&world, &with("external: true"), 400, "external volume nas not found").await;
-    let refused = world.board(1).post("/services/create", &from_docker("volume", "nas")).await;
+    let refused = world.node(1).post("/services/create", &from_docker("volume", "nas")).await;
     assert!(refused.message().contains("external volume nas not found"));
     let options = |size| json!({"type": "tmpfs", "device": "tmpfs", "o": size});
     let stored = serde_json::from_value(options("size=2m")).unwrap();
@@ -182,7 +182,7 @@ async fn external_volumes_and_driver_options_are_checked_on_all_nodes() {
     spec["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["VolumeOptions"] =
         json!({"DriverConfig": {"Options": options("size=8m")}});
     assert_eq!(update(&world, &spec).await.status, 409);
-    world.board(1).delete(unique("/bramble/stacks/shop")).await;
+    world.node(1).delete(unique("/bramble/stacks/shop")).await;
     accepted(&world, "", &larger, &[]).await;
 }
 

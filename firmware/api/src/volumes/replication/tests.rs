@@ -53,7 +53,7 @@ async fn until(is_done: impl AsyncFn() -> bool) {
 
 async fn create(world: &World, node: u8, name: &str, size: &str) -> Answer {
     world
-        .board(node)
+        .node(node)
         .post(
             "/volumes/create",
             &json!({"Name": name, "DriverOpts": {"replicas": "2", "size": size}}),
@@ -65,7 +65,7 @@ async fn deploy(world: &World, service: &str, volume: &str) -> Answer {
     let compose = format!(
         "services: {{web: {{image: whoami, {service}}}}}\nvolumes: {{db: {{name: db, {volume}}}}}"
     );
-    world.board(1).post(unique("/bramble/stacks/shop"), &json!({"Compose": compose})).await
+    world.node(1).post(unique("/bramble/stacks/shop"), &json!({"Compose": compose})).await
 }
 
 impl Subject {
@@ -83,7 +83,7 @@ impl Subject {
     }
 
     async fn plain(world: &Arc<World>, name: &str) -> Self {
-        expect(&world.board(2).post("/volumes/create", &json!({"Name": name})).await, 201, name);
+        expect(&world.node(2).post("/volumes/create", &json!({"Name": name})).await, 201, name);
         Self::report(world, name).await
     }
 
@@ -125,7 +125,7 @@ impl Subject {
 
     async fn post(&self, action: &str) -> Answer {
         self.world
-            .board(3)
+            .node(3)
             .post(&format!("/bramble/volumes/{}/{action}", self.id), &Value::Null)
             .await
     }
@@ -145,7 +145,7 @@ async fn a_volume_is_converted_grown_and_converted_back() {
         expect(&it.post(&format!("replicate?{query}")).await, status, text);
     }
     it.step(Step::Abort("the disk is full".into()));
-    expect(&it.world.board(1).get("/bramble/volumes?all=1").await, 200, "the disk is full");
+    expect(&it.world.node(1).get("/bramble/volumes?all=1").await, 200, "the disk is full");
     let (retry, _) = tokio::join!(it.post("replicate?size=64m"), async {
         tokio::time::sleep(Duration::from_millis(50)).await;
         it.delete_images()
@@ -159,16 +159,16 @@ async fn a_volume_is_converted_grown_and_converted_back() {
         r#""Size":67108864,"RequestedSize":1073741824"#,
     );
     assert_eq!(
-        it.world.board(2).get("/volumes/db").await.json()["Options"],
+        it.world.node(2).get("/volumes/db").await.json()["Options"],
         json!({"replicas": "2", "size": "1g"})
     );
     expect(&it.post("replicate?replicas=1").await, 200, "reverting");
     it.step(Step::Convert);
     it.step(Step::Exported(FIRST));
     let path = format!("/bramble/volumes/{}/replication", it.id);
-    expect(&it.world.board(3).get(&path).await, 200, r#""State":"reverting""#);
+    expect(&it.world.node(3).get(&path).await, 200, r#""State":"reverting""#);
     it.delete_images();
-    expect(&it.world.board(3).get(&path).await, 200, r#""State":"plain""#);
+    expect(&it.world.node(3).get(&path).await, 200, r#""State":"plain""#);
 }
 
 #[tokio::test]
@@ -184,7 +184,7 @@ async fn creation_gives_a_replicated_volume_or_none() {
         requested("big").await.step(Step::Abort("no space".into()))
     });
     expect(&failed, 409, "no space");
-    expect(&world.board(2).get("/volumes/big").await, 404, "no such volume");
+    expect(&world.node(2).get("/volumes/big").await, 404, "no such volume");
     let (created, ()) =
         tokio::join!(create(&world, 2, "db", "1g"), async { requested("db").await.import() });
     expect(&created, 201, r#""replicas":"2""#);
@@ -192,13 +192,13 @@ async fn creation_gives_a_replicated_volume_or_none() {
     expect(&create(&world, 2, "db", "2g").await, 409, "is smaller");
     expect(&create(&world, 2, "", "1g").await, 400, "needs a name");
     expect(
-        &world.board(3).post("/volumes/create", &json!({"Name": "db"})).await,
+        &world.node(3).post("/volumes/create", &json!({"Name": "db"})).await,
         409,
         "its primary is board2",
     );
     Subject::plain(&world, "old").await;
     expect(&create(&world, 2, "old", "1g").await, 409, "bramble volume replicate old");
-    expect(&world.board(2).get("/volumes/old").await, 200, "old");
+    expect(&world.node(2).get("/volumes/old").await, 200, "old");
 }
 
 #[tokio::test]
@@ -206,10 +206,10 @@ async fn only_the_primary_removes_a_replicated_volume_by_name() {
     let world = world();
     let it = Subject::syncing(&world, "db").await;
     world.control(3).engine.volumes().create("db", [].into(), [].into()).await.unwrap();
-    expect(&world.board(3).delete("/volumes/db").await, 204, "");
-    expect(&world.board(3).delete(&format!("/volumes/{}", it.id)).await, 404, "");
+    expect(&world.node(3).delete("/volumes/db").await, 204, "");
+    expect(&world.node(3).delete(&format!("/volumes/{}", it.id)).await, 404, "");
     assert!(it.record().is_some());
-    let (primary, delete) = (world.board(2), async {
+    let (primary, delete) = (world.node(2), async {
         until(async || it.record().is_none()).await;
         assert_eq!(it.delete_images(), 2);
     });
@@ -229,7 +229,7 @@ async fn a_stale_copy_is_promoted_only_with_consent() {
         message: String::new(),
     }]);
     for path in ["/bramble/why", "/bramble/why?of=db", "/bramble/volumes?all=1"] {
-        expect(&it.world.board(3).get(path).await, 200, "promote db --node board3 --accept-loss");
+        expect(&it.world.node(3).get(path).await, 200, "promote db --node board3 --accept-loss");
     }
     for query in ["", "accept-loss=0", "accept-loss=off"] {
         expect(&it.post(&format!("promote?{query}")).await, 400, "confirm with --accept-loss");
@@ -243,7 +243,7 @@ async fn a_stale_copy_is_promoted_only_with_consent() {
 #[tokio::test]
 async fn every_view_shows_the_state_and_the_progress() {
     let it = Subject::syncing(&world(), "db").await;
-    let (client, labels) = (it.world.board(3), format!(r#"volume="db",id="{}""#, it.id));
+    let (client, labels) = (it.world.node(3), format!(r#"volume="db",id="{}""#, it.id));
     it.observe(MirrorStatus {
         is_connected: true,
         resync_percent: Some(42),

@@ -191,7 +191,7 @@ pub(super) fn serve_api(
     tasks.spawn(async move {
         loop {
             let stream = incoming.recv().await.context("peering has stopped")?;
-            let client = Client::Board(stream.peer());
+            let client = Client::Node(stream.peer());
             bramble_threads::spawn(connections.serve(stream, client, peers.clone()));
         }
     });

@@ -20,7 +20,7 @@ pub(super) struct Cluster {
     /// The problems grouped by cause. An older leader reports none.
     pub(super) conditions: Vec<bramble_api_types::problem::Problem>,
     /// The nodes. All maps are keyed by ID.
-    pub(super) boards: BTreeMap<String, Node>,
+    pub(super) nodes: BTreeMap<String, Node>,
     /// Sensor readings per node.
     pub(super) readings: BTreeMap<String, Readings>,
     /// The services.
@@ -35,7 +35,7 @@ impl Cluster {
         self.at = change.at;
         for key in &change.gone {
             match split(key) {
-                ("board", id) => drop(self.boards.remove(id)),
+                ("board", id) => drop(self.nodes.remove(id)),
                 ("readings", id) => drop(self.readings.remove(id)),
                 ("service", id) => drop(self.services.remove(id)),
                 ("task", id) => drop(self.tasks.remove(id)),
@@ -49,7 +49,7 @@ impl Cluster {
                     self.conditions = conditions.unwrap_or_default();
                     (self.has_quorum, self.problems) = (has_quorum, problems);
                 }
-                ("board", id) => drop(self.boards.insert(id.to_owned(), read(&value)?)),
+                ("board", id) => drop(self.nodes.insert(id.to_owned(), read(&value)?)),
                 ("readings", id) => drop(self.readings.insert(id.to_owned(), read(&value)?)),
                 ("service", id) => drop(self.services.insert(id.to_owned(), read(&value)?)),
                 ("task", id) => drop(self.tasks.insert(id.to_owned(), read(&value)?)),
@@ -60,8 +60,8 @@ impl Cluster {
     }
 
     /// A node's name, or its ID if unknown.
-    pub(super) fn board_name<'a>(&'a self, id: &'a str) -> &'a str {
-        self.boards.get(id).map_or(id, |board| board.name.as_str())
+    pub(super) fn node_name<'a>(&'a self, id: &'a str) -> &'a str {
+        self.nodes.get(id).map_or(id, |node| node.name.as_str())
     }
 
     /// The tasks whose desired state is `running`.
@@ -79,7 +79,7 @@ impl Cluster {
         if let Some(problems) = &self.problems {
             return problems.iter().map(|it| (&*it.name, &*it.label)).collect();
         }
-        let down = self.boards.values().filter(|it| !it.has_left && it.state != "ready");
+        let down = self.nodes.values().filter(|it| !it.has_left && it.state != "ready");
         let degraded = self.services.values().filter(|it| lacks(it) > 0);
         down.map(|it| (&*it.name, "unreachable"))
             .chain(degraded.map(|it| (&*it.name, "degraded")))
@@ -88,7 +88,7 @@ impl Cluster {
 
     /// Returns a short summary and whether the cluster is healthy.
     pub(super) fn summary(&self) -> (String, bool) {
-        let boards = self.boards.values().filter(|board| !board.has_left);
+        let nodes = self.nodes.values().filter(|node| !node.has_left);
         let mut wrong = Vec::new();
         if !self.has_quorum {
             wrong.push("no leader, changes are blocked".to_owned());
@@ -104,9 +104,9 @@ impl Cluster {
         }
         let is_well = wrong.is_empty();
         let how = if is_well { "healthy".to_owned() } else { wrong.join("; ") };
-        let (boards, services) =
-            (counted(boards.count(), "node"), counted(self.services.len(), "service"));
-        (format!("{boards}, {services}: {how}"), is_well)
+        let (nodes, services) =
+            (counted(nodes.count(), "node"), counted(self.services.len(), "service"));
+        (format!("{nodes}, {services}: {how}"), is_well)
     }
 }
 

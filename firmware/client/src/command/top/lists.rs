@@ -14,7 +14,7 @@ const fn column(title: &'static str, expendable: u8, has_order: bool) -> Column 
     Column { title, expendable, has_order }
 }
 
-const BOARDS: &[Column] = &[
+const NODES: &[Column] = &[
     column("NODE", 0, false),
     column("ROLE", 6, false),
     column("CPU", 2, true),
@@ -48,25 +48,25 @@ const TASKS: &[Column] = &[
 /// The node or service whose tasks are listed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Subject {
-    Board(String),
+    Node(String),
     Service(String),
 }
 
 /// All nodes, sorted by a column.
-pub(super) fn boards(cluster: &Cluster, now: u64, order: usize) -> List {
-    let boards = cluster.boards.values().filter(|board| !board.has_left);
-    let rows = boards.map(|board| {
-        let readings = cluster.readings.get(&board.id).filter(|_| board.state == "ready");
-        let on_it = |task: &&Task| task.board.as_deref() == Some(board.id.as_str());
+pub(super) fn nodes(cluster: &Cluster, now: u64, order: usize) -> List {
+    let nodes = cluster.nodes.values().filter(|node| !node.has_left);
+    let rows = nodes.map(|node| {
+        let readings = cluster.readings.get(&node.id).filter(|_| node.state == "ready");
+        let on_it = |task: &&Task| task.board.as_deref() == Some(node.id.as_str());
         let tasks = cluster.current_tasks().filter(on_it).count();
         let [cpu, memory, temperature, disk, uptime] = readings.map(meters).unwrap_or_default();
         let tasks = number(tasks);
-        let (name, role) = (Cell::new(&board.name), Cell::new(&board.role));
-        let state = state(board, now);
+        let (name, role) = (Cell::new(&node.name), Cell::new(&node.role));
+        let state = state(node, now);
         let cells = vec![name, role, cpu, memory, temperature, disk, tasks, uptime, state];
-        Row { id: board.id.clone(), cells }
+        Row { id: node.id.clone(), cells }
     });
-    List::new("NODE", BOARDS, rows.collect(), order)
+    List::new("NODE", NODES, rows.collect(), order)
 }
 
 fn meters(readings: &Readings) -> [Cell; 5] {
@@ -101,19 +101,19 @@ fn number(number: usize) -> Cell {
 }
 
 /// Describes a node's state.
-fn state(board: &Node, now: u64) -> Cell {
-    if board.state != "ready" {
-        let silence = short_duration(since(board.since, now));
+fn state(node: &Node, now: u64) -> Cell {
+    if node.state != "ready" {
+        let silence = short_duration(since(node.since, now));
         return Cell::new(format!("down {silence}")).toned(Tone::Bad);
     }
     let mut said = Vec::new();
-    match board.availability.as_str() {
+    match node.availability.as_str() {
         "drain" => said.push("drained"),
         "pause" => said.push("paused"),
         _ => {}
     }
-    said.extend(board.problems.as_deref());
-    let tone = if board.problems.is_some() { Tone::Warning } else { Tone::Plain };
+    said.extend(node.problems.as_deref());
+    let tone = if node.problems.is_some() { Tone::Warning } else { Tone::Plain };
     match said.is_empty() {
         true => Cell::new("ready").toned(Tone::Quiet),
         false => Cell::new(said.join("; ")).toned(tone),
@@ -159,14 +159,14 @@ fn replicas(service: &Service) -> Cell {
 /// The tasks of a node or service, sorted by a column.
 pub(super) fn tasks(cluster: &Cluster, subject: Option<&Subject>, now: u64, order: usize) -> List {
     let title = match subject {
-        Some(Subject::Board(id)) => format!("TASK ON {}", cluster.board_name(id)),
+        Some(Subject::Node(id)) => format!("TASK ON {}", cluster.node_name(id)),
         Some(Subject::Service(id)) => {
             format!("TASK OF {}", cluster.services.get(id).map_or(id, |service| &service.name))
         }
         None => "TASK".to_owned(),
     };
     let is_meant = |task: &&Task| match subject {
-        Some(Subject::Board(id)) => task.board.as_ref() == Some(id),
+        Some(Subject::Node(id)) => task.board.as_ref() == Some(id),
         Some(Subject::Service(id)) => task.service == *id,
         None => false,
     };
@@ -177,14 +177,14 @@ pub(super) fn tasks(cluster: &Cluster, subject: Option<&Subject>, now: u64, orde
             "failed" | "rejected" | "orphaned" => Tone::Bad,
             _ => Tone::Warning,
         };
-        let board = task.board.as_deref().map_or("", |id| cluster.board_name(id));
+        let node = task.board.as_deref().map_or("", |id| cluster.node_name(id));
         let why = if task.error.is_empty() { &task.message } else { &task.error };
         let cells = vec![
-            Cell::new(format!("{}.{}", task.name, cluster.board_name(&task.slot))),
+            Cell::new(format!("{}.{}", task.name, cluster.node_name(&task.slot))),
             Cell::new(&task.state).toned(tone),
             // Newest first.
             Cell::new(short_duration(elapsed)).weighing(-elapsed.as_secs_f64()),
-            Cell::new(board),
+            Cell::new(node),
             Cell::new(why).toned(if task.error.is_empty() { Tone::Quiet } else { Tone::Bad }),
         ];
         Row { id: task.id.clone(), cells }

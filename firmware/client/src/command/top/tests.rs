@@ -8,7 +8,7 @@ const NOW: u64 = 10_000_000;
 
 /// Three nodes, one unreachable, and two services.
 fn home() -> Cluster {
-    let board = |id: &str, name: &str, role: &str| json!({"id": id, "name": name, "role": role, "state": "ready", "availability": "active"});
+    let node = |id: &str, name: &str, role: &str| json!({"id": id, "name": name, "role": role, "state": "ready", "availability": "active"});
     let readings = |cpu: f64, temperature: Option<f64>| {
         json!({
             "cpu_percent": cpu, "temperature_celsius": temperature, "uptime_seconds": 200_000,
@@ -16,20 +16,20 @@ fn home() -> Cluster {
             "disk_used_bytes": 29_u64 << 30, "disk_total_bytes": 30_u64 << 30,
         })
     };
-    let task = |name: &str, slot: &str, board: &str, state: &str, error: &str| {
+    let task = |name: &str, slot: &str, node: &str, state: &str, error: &str| {
         json!({
             "id": format!("{name}{slot}"), "service": name, "name": name, "slot": slot,
-            "board": board, "state": state, "desired": "running", "since": NOW - 90_000,
+            "board": node, "state": state, "desired": "running", "since": NOW - 90_000,
             "error": error, "message": "started",
         })
     };
-    let mut lost = board("c", "pi-3", "manager");
+    let mut lost = node("c", "pi-3", "manager");
     (lost["state"], lost["since"]) = (json!("down"), json!(NOW - 125_000));
-    let mut hot = board("b", "pi-10", "manager");
+    let mut hot = node("b", "pi-10", "manager");
     hot["problems"] = json!("the power supply is too weak");
     let put = json!({
         "cluster ": {"has_quorum": true},
-        "board a": board("a", "pi-2", "leader"),
+        "board a": node("a", "pi-2", "leader"),
         "board b": hot,
         "board c": lost,
         "readings a": readings(7.3, Some(48.3)),

@@ -5,14 +5,14 @@ use ratatui_crossterm::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyMo
 use super::{
     cluster::Cluster,
     list::List,
-    lists::{Subject, boards, services, tasks},
+    lists::{Subject, nodes, services, tasks},
 };
 
 /// Rows moved by Page Up and Page Down.
 const PAGE: usize = 10;
 
 /// The indexes of the lists, in display order.
-pub(super) const BOARDS: usize = 0;
+pub(super) const NODES: usize = 0;
 pub(super) const SERVICES: usize = 1;
 pub(super) const TASKS: usize = 2;
 
@@ -38,17 +38,17 @@ struct Mark {
 impl View {
     /// Builds the visible lists.
     pub(super) fn lists(&self, cluster: &Cluster, now: u64) -> [List; 3] {
-        let boards = boards(cluster, now, self.orders[BOARDS]);
+        let nodes = nodes(cluster, now, self.orders[NODES]);
         let services = services(cluster, self.orders[SERVICES]);
         let marked = |which: usize, list: &List| {
             self.marked(which, list).map(|row| list.rows[row].id.clone())
         };
         let subject = match self.is_about_service {
-            false => marked(BOARDS, &boards).map(Subject::Board),
+            false => marked(NODES, &nodes).map(Subject::Node),
             true => marked(SERVICES, &services).map(Subject::Service),
         };
         let tasks = tasks(cluster, subject.as_ref(), now, self.orders[TASKS]);
-        [boards, services, tasks]
+        [nodes, services, tasks]
     }
 
     /// The selected row of a list; `None` if the list is empty.

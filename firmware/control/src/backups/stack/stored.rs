@@ -173,7 +173,7 @@ pub(super) fn assemble(
 
 pub(super) fn hostname(control: &Control, node: NodeId) -> String {
     let map = control.node.network_map();
-    map.boards.get(&node).map_or_else(|| node.to_string(), |found| found.hostname.clone())
+    map.nodes.get(&node).map_or_else(|| node.to_string(), |found| found.hostname.clone())
 }
 
 pub(super) fn file_path(file: &StackFile, target: &BackupTarget) -> String {

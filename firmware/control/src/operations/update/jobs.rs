@@ -161,7 +161,7 @@ async fn on_part(
     job: PartJob,
 ) -> Result<Answer, ControlError> {
     // The paths of bind mounts depend on the map.
-    if !control.node.network_map().boards.contains_key(&control.cluster.node) {
+    if !control.node.network_map().nodes.contains_key(&control.cluster.node) {
         return Err(ControlError::Unavailable("the node is starting".to_owned()));
     }
     let (backups, key, mut answer) = (local(control), format!("{id}-{index}"), Answer::default());

@@ -127,7 +127,7 @@ fn the_result_does_not_depend_on_the_snapshot_or_commit_position() {
     let expected = final_state(&manager.converted());
     assert!(expected.services().len() >= 4);
     for service in expected.services().values() {
-        assert_eq!(service.spec.task.network(), ContainerNetwork::Board);
+        assert_eq!(service.spec.task.network(), ContainerNetwork::Host);
     }
     let mut log = manager.old_log();
     log.summary.purged = None;

@@ -9,7 +9,7 @@ use bramble_cluster::{
 };
 use bramble_peering::session::{LeaderMessage, NodeMessage};
 
-use super::board;
+use super::start_leader;
 use crate::consensus_handle::in_memory::{IMAGE, description, id};
 
 /// The schema capabilities of firmware that predates a node's key, device and CA fields.
@@ -26,56 +26,56 @@ fn older() -> SchemaCapabilities {
 
 #[tokio::test]
 async fn unsupported_fields_are_deferred_until_older_nodes_are_updated() {
-    let board = board(2);
+    let fixture = start_leader(2);
     let unaware = NodeDescription { capabilities: older(), ..description(2) };
-    let mut old = board.call(2, 2, unaware).await;
+    let mut old = fixture.call(2, 2, unaware).await;
     let is_there = |state: &Arc<ClusterState>| {
         let node = state.node(id(2)).expect("a node");
         node.status.state == NodeState::Ready && !node.description.capabilities.is_empty()
     };
-    board.cluster.until("an older node has joined", is_there).await;
+    fixture.cluster.until("an older node has joined", is_there).await;
     let whole =
         NodeDescription { hostname: "new".to_owned(), tunnel_key: Some([1; 32]), ..description(1) };
-    let _new = board.call(1, 1, whole.clone()).await;
+    let _new = fixture.call(1, 1, whole.clone()).await;
     let short = NodeDescription { tunnel_key: None, ..whole.clone() };
     let says = |wanted: NodeDescription| {
         move |state: &Arc<ClusterState>| {
             state.node(id(1)).is_some_and(|node| node.description == wanted)
         }
     };
-    board.cluster.until("described without its key", says(short)).await;
+    fixture.cluster.until("described without its key", says(short)).await;
     old.send(NodeMessage::Describe(description(2))).await;
-    board.cluster.until("described", says(whole)).await;
+    fixture.cluster.until("described", says(whole)).await;
 }
 
 #[tokio::test]
 async fn gateways_enter_the_log_only_once_ingress_is_enabled() {
-    let board = board(1);
+    let fixture = start_leader(1);
     let (hostname, gateways) = ("new".to_owned(), vec![[10, 0, 0, 1].into()]);
-    let _session = board.call(1, 1, NodeDescription { hostname, gateways, ..description(1) }).await;
+    let _session = fixture.call(1, 1, NodeDescription { hostname, gateways, ..description(1) }).await;
     let has_gateways = |count: usize| {
         move |state: &Arc<ClusterState>| {
             let description = &state.node(id(1)).expect("a node").description;
             description.hostname == "new" && description.gateways.len() == count
         }
     };
-    board.cluster.until("described without gateways", has_gateways(0)).await;
-    board.cluster.apply(vec![Command::Ingress(IngressCommand::Enable(Box::default()))]);
-    board.cluster.until("described with gateways", has_gateways(1)).await;
+    fixture.cluster.until("described without gateways", has_gateways(0)).await;
+    fixture.cluster.apply(vec![Command::Ingress(IngressCommand::Enable(Box::default()))]);
+    fixture.cluster.until("described with gateways", has_gateways(1)).await;
 }
 
 #[tokio::test]
 async fn an_unchanged_description_and_image_list_are_committed_once() {
-    let board = board(1);
+    let fixture = start_leader(1);
     let mut node =
-        board.call(1, 1, NodeDescription { hostname: "new".to_owned(), ..description(1) }).await;
+        fixture.call(1, 1, NodeDescription { hostname: "new".to_owned(), ..description(1) }).await;
     let renamed = |state: &Arc<ClusterState>| {
         // The leader also commits the node's ready state.
         state.node(id(1)).is_some_and(|node| {
             node.description.hostname == "new" && node.status.state == NodeState::Ready
         })
     };
-    board.cluster.until("described", renamed).await;
+    fixture.cluster.until("described", renamed).await;
     let image = Image {
         digest: IMAGE,
         names: ["docker.io/library/whoami:2".to_owned()].into(),
@@ -87,12 +87,12 @@ async fn an_unchanged_description_and_image_list_are_committed_once() {
     while node.receive().await != (LeaderMessage::ImagesTaken { sequence: 7 }) {}
     let is_named =
         |state: &Arc<ClusterState>| state.image_by_name("docker.io/library/whoami:2").is_some();
-    board.cluster.until("reported", is_named).await;
-    let before = board.cluster.entries().len();
+    fixture.cluster.until("reported", is_named).await;
+    let before = fixture.cluster.entries().len();
     node.send(NodeMessage::Images { sequence: 8, images: vec![image] }).await;
     while node.receive().await != (LeaderMessage::ImagesTaken { sequence: 8 }) {}
     let same = NodeDescription { hostname: "new".to_owned(), ..description(1) };
     node.send(NodeMessage::Describe(same)).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
-    assert_eq!(board.cluster.entries()[before..], []);
+    assert_eq!(fixture.cluster.entries()[before..], []);
 }

@@ -10,7 +10,7 @@ use super::{Claim, Company, Order};
 use crate::{arp::Arp, dhcp::message::HardwareAddress};
 
 const SHARED: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 50);
-const BOARDS: u8 = 5;
+const NODES: u8 = 5;
 /// The failover time target.
 const SOON: Duration = Duration::from_secs(1);
 
@@ -42,7 +42,7 @@ fn hardware(number: u8) -> HardwareAddress {
 
 fn claim(number: u8, is_held: bool, now: Instant) -> Claim {
     let mut claim = Claim::new(SHARED, hardware(number), is_held, now);
-    let addresses = (1..=BOARDS).filter(|other| *other != number).map(ip).collect();
+    let addresses = (1..=NODES).filter(|other| *other != number).map(ip).collect();
     claim.set_company(Company { before: u32::from(number) - 1, addresses });
     claim
 }
@@ -58,7 +58,7 @@ impl Lan {
             has_shared: false,
             claim: Some(claim(number, false, now)),
         };
-        Self { machines: (1..=BOARDS).map(machine).collect(), now }
+        Self { machines: (1..=NODES).map(machine).collect(), now }
     }
 
     /// Adds a foreign device that uses the address.
@@ -68,7 +68,7 @@ impl Lan {
         self.machines.push(stranger);
     }
 
-    fn board(&mut self, number: u8) -> &mut Machine {
+    fn node(&mut self, number: u8) -> &mut Machine {
         &mut self.machines[usize::from(number) - 1]
     }
 
@@ -147,12 +147,12 @@ enum Event {
 }
 
 fn event() -> impl Strategy<Value = Event> {
-    let board = 1..=BOARDS;
+    let node = 1..=NODES;
     prop_oneof![
-        board.clone().prop_map(Event::Off),
-        board.clone().prop_map(Event::On),
-        board.clone().prop_map(Event::NewDaemon),
-        (board, 0_u8..3).prop_map(|(board, segment)| Event::Move(board, segment)),
+        node.clone().prop_map(Event::Off),
+        node.clone().prop_map(Event::On),
+        node.clone().prop_map(Event::NewDaemon),
+        (node, 0_u8..3).prop_map(|(node, segment)| Event::Move(node, segment)),
     ]
 }
 
@@ -169,20 +169,20 @@ proptest! {
             for (event, pause) in events {
                 let now = lan.now;
                 match event {
-                    Event::Off(number) => lan.board(number).is_on = false,
+                    Event::Off(number) => lan.node(number).is_on = false,
                     Event::On(number) => {
-                        let board = lan.board(number);
-                        if !board.is_on {
-                            board.is_on = true;
-                            board.has_shared = false;
-                            board.claim = Some(claim(number, false, now));
+                        let node = lan.node(number);
+                        if !node.is_on {
+                            node.is_on = true;
+                            node.has_shared = false;
+                            node.claim = Some(claim(number, false, now));
                         }
                     }
                     Event::NewDaemon(number) => {
-                        let board = lan.board(number);
-                        board.claim = Some(claim(number, board.has_shared, now));
+                        let node = lan.node(number);
+                        node.claim = Some(claim(number, node.has_shared, now));
                     }
-                    Event::Move(number, segment) => lan.board(number).segment = segment,
+                    Event::Move(number, segment) => lan.node(number).segment = segment,
                 }
                 lan.pass(Duration::from_millis(pause));
             }
@@ -199,13 +199,13 @@ fn a_returning_node_does_not_reclaim_the_address() {
     let mut lan = Lan::new();
     lan.pass(SOON);
     assert_eq!(lan.holders()[&0], [ip(1)], "the first node takes the address");
-    lan.board(1).is_on = false;
+    lan.node(1).is_on = false;
     lan.pass(SOON);
     assert_eq!(lan.holders()[&0], [ip(2)], "the next node takes the address");
-    let board = lan.board(1);
-    (board.is_on, board.has_shared) = (true, false);
+    let node = lan.node(1);
+    (node.is_on, node.has_shared) = (true, false);
     let now = lan.now;
-    lan.board(1).claim = Some(claim(1, false, now));
+    lan.node(1).claim = Some(claim(1, false, now));
     lan.pass(SOON * 3);
     assert_eq!(lan.holders()[&0], [ip(2)]);
 }
@@ -221,7 +221,7 @@ fn a_foreign_holder_keeps_the_address_and_is_reported_until_it_leaves() {
         for _ in 0..40 {
             // The device sends occasional unrelated requests.
             let arp = Arp { target_address: ip(77), ..Arp::announcement(stranger, SHARED) };
-            lan.obey(BOARDS.into(), vec![Order::Send { to: None, arp }]);
+            lan.obey(NODES.into(), vec![Order::Send { to: None, arp }]);
             lan.pass(Duration::from_millis(100));
         }
         assert_eq!(lan.holders()[&0], [SHARED], "only the foreign device has the address");
@@ -230,7 +230,7 @@ fn a_foreign_holder_keeps_the_address_and_is_reported_until_it_leaves() {
             claims.map(Claim::stranger).all(|it| it == expected)
         };
         assert!(reported(&lan, Some(stranger)));
-        lan.machines[usize::from(BOARDS)].is_on = false;
+        lan.machines[usize::from(NODES)].is_on = false;
         lan.pass(SOON * 3);
         assert_eq!(lan.holders()[&0].len(), 1, "a node holds the address again");
         assert!(reported(&lan, None));

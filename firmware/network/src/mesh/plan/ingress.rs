@@ -61,7 +61,7 @@ pub(super) fn backends(map: &NetworkMap, me: NodeId) -> BTreeSet<IpAddr> {
 /// tunnel, because the LAN would require source NAT.
 fn backend(map: &NetworkMap, me: NodeId, task: &MappedTask) -> Option<IpAddr> {
     mesh_address(map, task).or_else(|| {
-        let node = map.boards.get(&task.node)?;
+        let node = map.nodes.get(&task.node)?;
         let on_lan = node.addresses.iter().map(|it| it.ip()).find(IpAddr::is_ipv4);
         on_lan.filter(|_| task.node == me).or(node.ip)
     })

@@ -4,7 +4,7 @@ mod secure;
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    Address, Attachment, ContainerId, MappedBoard, MappedEndpoint, MappedAttachedContainer, MappedNetwork,
+    Address, Attachment, ContainerId, MappedNode, MappedEndpoint, MappedAttachedContainer, MappedNetwork,
     MappedTask, NetworkDriver, NetworkId, NetworkMap, NodeId, PortConfig, PortProtocol,
     PublishMode, ServiceId, Slot, TaskId,
 };
@@ -26,7 +26,7 @@ fn port(mode: PublishMode) -> PortConfig {
 
 /// Three nodes, with a task of the service on each of `tasks`.
 fn map(tasks: &[u8], mode: PublishMode) -> NetworkMap {
-    let board = |number: u8| MappedBoard {
+    let member = |number: u8| MappedNode {
         hostname: format!("pi-{number}"),
         addresses: vec![([192, 0, 2, number], 7420).into()],
         is_ready: true,
@@ -52,7 +52,7 @@ fn map(tasks: &[u8], mode: PublishMode) -> NetworkMap {
     };
     let endpoint = MappedEndpoint { ports: vec![port(mode)], ..MappedEndpoint::default() };
     NetworkMap {
-        boards: (1..=3).map(|number| (node(number), board(number))).collect(),
+        nodes: (1..=3).map(|number| (node(number), member(number))).collect(),
         tasks: tasks.iter().map(|it| (TaskId::from_random((*it).into()), task(*it))).collect(),
         networks: [(INGRESS, network)].into(),
         endpoints: [(SERVICE, endpoint)].into(),

@@ -10,7 +10,7 @@ use nlink::netlink::{
 use super::{PORT, TUNNEL, address};
 use crate::{
     linked::PREFIX,
-    mesh::plan::{Board, Plan},
+    mesh::plan::{MeshNode, Plan},
 };
 
 /// The chain of published ports.
@@ -33,7 +33,7 @@ pub(super) fn lead_to_ports(table: DeclaredTableBuilder) -> DeclaredTableBuilder
 }
 
 /// Adds the source NAT and isolation rules.
-pub(super) fn extend(table: DeclaredTableBuilder, own: Board) -> DeclaredTableBuilder {
+pub(super) fn extend(table: DeclaredTableBuilder, own: MeshNode) -> DeclaredTableBuilder {
     forward(rewrite_sources(table, own))
 }
 
@@ -57,7 +57,7 @@ pub(super) fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBui
 }
 
 /// See the rules for IPv4.
-fn rewrite_sources(table: DeclaredTableBuilder, own: Board) -> DeclaredTableBuilder {
+fn rewrite_sources(table: DeclaredTableBuilder, own: MeshNode) -> DeclaredTableBuilder {
     let pair = [PacketField::Ip6Saddr, PacketField::Ip6Daddr];
     let ip = own.ip6();
     table

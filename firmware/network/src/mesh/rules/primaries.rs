@@ -7,7 +7,7 @@ use nlink::netlink::nftables::{
 };
 
 use super::{TUNNEL, address, destination};
-use crate::mesh::plan::{Board, Plan};
+use crate::mesh::plan::{MeshNode, Plan};
 
 pub(super) fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
     let pairs = plan.primaries.iter().map(|(from, to)| address(*from).value(address(*to)));
@@ -16,7 +16,7 @@ pub(super) fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBui
         .set("primaries", |set| set.elements(plan.primaries.values().copied().map(address)))
 }
 
-pub(super) fn extend(table: DeclaredTableBuilder, own: Board) -> DeclaredTableBuilder {
+pub(super) fn extend(table: DeclaredTableBuilder, own: MeshNode) -> DeclaredTableBuilder {
     let to_cluster = |rule: Rule| rule.match_in_interval_set(PacketField::Ip4Daddr, "cluster");
     let balanced = |rule: Rule| {
         to_cluster(rule.match_saddr_in_set("primaries")).match_ct_status(CtStatus::DST_NAT)

@@ -35,14 +35,14 @@ pub(super) struct Ether {
     now: u64,
     random: u64,
     weather: Weather,
-    boards: BTreeMap<NodeId, Board>,
+    nodes: BTreeMap<NodeId, TestNode>,
     mail: BTreeMap<(u64, u64), Mail>,
     sent: u64,
     bootstrapped: u32,
 }
 
 #[derive(Debug)]
-struct Board {
+struct TestNode {
     started_at: u64,
     cluster: Option<ClusterFacts>,
     is_leader: bool,
@@ -64,20 +64,20 @@ struct Mail {
 }
 
 impl Ether {
-    pub(super) fn new(seed: u64, boards: usize, weather: Weather) -> Self {
+    pub(super) fn new(seed: u64, nodes: usize, weather: Weather) -> Self {
         let mut ether = Self {
             now: 0,
             random: seed,
             weather,
-            boards: BTreeMap::new(),
+            nodes: BTreeMap::new(),
             mail: BTreeMap::new(),
             sent: 0,
             bootstrapped: 0,
         };
-        for _ in 0..boards {
+        for _ in 0..nodes {
             let id = NodeId::from_random(u128::from(ether.draw(u64::MAX)));
             let started_at = ether.draw(1_000);
-            let board = Board {
+            let node = TestNode {
                 started_at,
                 cluster: None,
                 is_leader: false,
@@ -88,7 +88,7 @@ impl Ether {
                 query_at: started_at,
                 query_interval: 1_000,
             };
-            ether.boards.insert(id, board);
+            ether.nodes.insert(id, node);
         }
         ether
     }
@@ -97,8 +97,8 @@ impl Ether {
         while u128::from(self.now) < end.as_millis() {
             self.now += STEP;
             self.deliver();
-            for id in self.boards.keys().copied().collect::<Vec<_>>() {
-                if self.boards[&id].started_at <= self.now {
+            for id in self.nodes.keys().copied().collect::<Vec<_>>() {
+                if self.nodes[&id].started_at <= self.now {
                     self.speak(id);
                     self.act(id);
                 }
@@ -108,10 +108,10 @@ impl Ether {
 
     /// Whether all nodes are members of the same cluster and it has a leader.
     pub(super) fn is_one_cluster(&self) -> bool {
-        let first = self.boards.values().next().and_then(|board| board.cluster);
+        let first = self.nodes.values().next().and_then(|node| node.cluster);
         first.is_some()
-            && self.boards.values().all(|board| board.cluster == first)
-            && self.boards.values().filter(|board| board.is_leader).count() == 1
+            && self.nodes.values().all(|node| node.cluster == first)
+            && self.nodes.values().filter(|node| node.is_leader).count() == 1
     }
 
     pub(super) fn bootstrapped(&self) -> u32 {
@@ -128,13 +128,13 @@ impl Ether {
 
     fn speak(&mut self, id: NodeId) {
         let now = self.now;
-        let board = self.boards.get_mut(&id).expect("a node");
-        let announces = board.announce_at.iter().any(|at| *at <= now);
-        board.announce_at.retain(|at| *at > now);
-        let queries = board.query_at <= now;
+        let node = self.nodes.get_mut(&id).expect("a node");
+        let announces = node.announce_at.iter().any(|at| *at <= now);
+        node.announce_at.retain(|at| *at > now);
+        let queries = node.query_at <= now;
         if queries {
-            board.query_at = now + board.query_interval;
-            board.query_interval = (board.query_interval * 2).min(30_000);
+            node.query_at = now + node.query_interval;
+            node.query_interval = (node.query_interval * 2).min(30_000);
         }
         if announces || queries {
             self.broadcast(id, queries);
@@ -142,9 +142,9 @@ impl Ether {
     }
 
     fn broadcast(&mut self, from: NodeId, is_query: bool) {
-        let board = &self.boards[&from];
-        let (cluster, is_manager) = (board.cluster, board.is_leader);
-        for to in self.boards.keys().copied().collect::<Vec<_>>() {
+        let node = &self.nodes[&from];
+        let (cluster, is_manager) = (node.cluster, node.is_leader);
+        for to in self.nodes.keys().copied().collect::<Vec<_>>() {
             let is_split =
                 self.now < self.weather.split_until && (from.bits() ^ to.bits()) % 2 == 1;
             if to != from && !is_split && self.draw(100) >= self.weather.loss_percent {
@@ -160,12 +160,12 @@ impl Ether {
         while let Some(entry) = self.mail.first_entry().filter(|entry| entry.key().0 <= self.now) {
             let mail = entry.remove();
             let now = self.now;
-            let board = self.boards.get_mut(&mail.to).expect("a node");
-            if board.started_at > now {
+            let node = self.nodes.get_mut(&mail.to).expect("a node");
+            if node.started_at > now {
                 continue;
             }
-            let first_heard = Duration::from_millis(now - board.started_at);
-            let known = board.neighbours.entry(mail.from).or_insert(Neighbour {
+            let first_heard = Duration::from_millis(now - node.started_at);
+            let known = node.neighbours.entry(mail.from).or_insert(Neighbour {
                 cluster: None,
                 is_manager: false,
                 first_heard,
@@ -174,31 +174,31 @@ impl Ether {
             known.cluster = mail.cluster;
             known.is_manager = mail.is_manager;
             if mail.is_query {
-                board.announce_at.push(now + 20);
+                node.announce_at.push(now + 20);
             }
         }
     }
 
     fn act(&mut self, id: NodeId) {
-        let board = &self.boards[&id];
-        let elapsed = Duration::from_millis(self.now - board.started_at);
-        if let Some((at, via, cluster)) = board.joining {
+        let node = &self.nodes[&id];
+        let elapsed = Duration::from_millis(self.now - node.started_at);
+        if let Some((at, via, cluster)) = node.joining {
             if at <= self.now {
                 self.finish_joining(id, via, cluster);
             }
             return;
         }
         self.watch_leader(id);
-        let board = &self.boards[&id];
-        let status = match board.cluster {
+        let node = &self.nodes[&id];
+        let status = match node.cluster {
             None => ClusterStatus::Discovering,
             Some(cluster) => ClusterStatus::Member {
                 cluster,
-                is_leader: board.is_leader,
-                leaderless_for: board.leader_lost_at.map(|at| Duration::from_millis(self.now - at)),
+                is_leader: node.is_leader,
+                leaderless_for: node.leader_lost_at.map(|at| Duration::from_millis(self.now - at)),
             },
         };
-        match decide(id, &status, elapsed, &board.neighbours) {
+        match decide(id, &status, elapsed, &node.neighbours) {
             BootstrapStep::Wait { .. } | BootstrapStep::Stay { .. } => {}
             BootstrapStep::Bootstrap => {
                 let cluster = ClusterFacts {
@@ -211,12 +211,12 @@ impl Ether {
                 self.change(id, Some(cluster), true);
             }
             BootstrapStep::Join { via, cluster } => {
-                self.boards.get_mut(&id).expect("a node").joining =
+                self.nodes.get_mut(&id).expect("a node").joining =
                     Some((self.now + JOINING, via, cluster));
             }
             BootstrapStep::Dissolve { via, into } => {
                 // Dissolve only if the other cluster would admit this node now.
-                if self.boards[&via].cluster.is_some_and(|cluster| cluster.id == into) {
+                if self.nodes[&via].cluster.is_some_and(|cluster| cluster.id == into) {
                     self.change(id, None, false);
                 }
             }
@@ -224,19 +224,19 @@ impl Ether {
     }
 
     fn finish_joining(&mut self, id: NodeId, via: NodeId, wanted: ClusterId) {
-        let cluster = self.boards[&via].cluster.filter(|cluster| cluster.id == wanted);
-        let leads = |board: &Board| board.is_leader && board.cluster == cluster;
-        let has_leader = cluster.is_some() && self.boards.values().any(leads);
+        let cluster = self.nodes[&via].cluster.filter(|cluster| cluster.id == wanted);
+        let leads = |node: &TestNode| node.is_leader && node.cluster == cluster;
+        let has_leader = cluster.is_some() && self.nodes.values().any(leads);
         let is_refused = self.draw(100) < self.weather.refusal_percent;
         if has_leader && !is_refused {
             self.change(id, cluster, false);
         } else {
             // The response carries the peer's current state.
             let (now_cluster, is_manager) =
-                (self.boards[&via].cluster, self.boards[&via].is_leader);
-            let board = self.boards.get_mut(&id).expect("a node");
-            board.joining = None;
-            let neighbour = board.neighbours.get_mut(&via).expect("a known neighbour");
+                (self.nodes[&via].cluster, self.nodes[&via].is_leader);
+            let node = self.nodes.get_mut(&id).expect("a node");
+            node.joining = None;
+            let neighbour = node.neighbours.get_mut(&via).expect("a known neighbour");
             neighbour.refusals += 1;
             neighbour.cluster = now_cluster;
             neighbour.is_manager = is_manager;
@@ -244,26 +244,26 @@ impl Ether {
     }
 
     fn watch_leader(&mut self, id: NodeId) {
-        let cluster = self.boards[&id].cluster;
-        let leads = |board: &Board| board.is_leader && board.cluster == cluster;
-        let has_leader = self.boards.values().any(leads);
+        let cluster = self.nodes[&id].cluster;
+        let leads = |node: &TestNode| node.is_leader && node.cluster == cluster;
+        let has_leader = self.nodes.values().any(leads);
         let now = self.now;
-        let board = self.boards.get_mut(&id).expect("a node");
+        let node = self.nodes.get_mut(&id).expect("a node");
         if cluster.is_none() || has_leader {
-            board.leader_lost_at = None;
+            node.leader_lost_at = None;
         } else {
-            board.leader_lost_at.get_or_insert(now);
+            node.leader_lost_at.get_or_insert(now);
         }
     }
 
     fn change(&mut self, id: NodeId, cluster: Option<ClusterFacts>, is_leader: bool) {
         let now = self.now;
-        let board = self.boards.get_mut(&id).expect("a node");
-        board.cluster = cluster;
-        board.is_leader = is_leader;
-        board.joining = None;
-        board.announce_at.extend([now, now + 1_000]);
-        board.query_at = now;
-        board.query_interval = 1_000;
+        let node = self.nodes.get_mut(&id).expect("a node");
+        node.cluster = cluster;
+        node.is_leader = is_leader;
+        node.joining = None;
+        node.announce_at.extend([now, now + 1_000]);
+        node.query_at = now;
+        node.query_interval = 1_000;
     }
 }

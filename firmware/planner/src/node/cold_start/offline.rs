@@ -97,7 +97,7 @@ impl Offline {
             return None;
         }
         let mut map = NetworkMap { generation: GENERATION, ..saved.clone() };
-        map.boards.entry(node).and_modify(|own| own.is_ready = true);
+        map.nodes.entry(node).and_modify(|own| own.is_ready = true);
         for task in &self.assignment.tasks {
             let is_serving = observed.tasks.get(&task.id).is_some_and(|it| {
                 matches!(it.phase, Phase::Running { .. })

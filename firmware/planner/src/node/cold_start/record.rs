@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    AssignedTask, Assignment, ColdStartRecord, Content, SecretOrConfigFile, MappedBoard, NetworkMap,
+    AssignedTask, Assignment, ColdStartRecord, Content, SecretOrConfigFile, MappedNode, NetworkMap,
     NodeId, PinnedSlot, SavedTask, TaskStatus, VolumeCopy,
 };
 
@@ -86,8 +86,8 @@ fn save(assignment: &Assignment, slot: &PinnedSlot) -> Option<SavedTask> {
 fn excerpt(map: &NetworkMap, tasks: &[SavedTask]) -> NetworkMap {
     let mut part = NetworkMap { floating_ip: map.floating_ip, ..NetworkMap::default() };
     part.ingress.clone_from(&map.ingress);
-    for (id, node) in &map.boards {
-        part.boards.insert(*id, MappedBoard { is_ready: false, tunnel_key: None, ..node.clone() });
+    for (id, node) in &map.nodes {
+        part.nodes.insert(*id, MappedNode { is_ready: false, tunnel_key: None, ..node.clone() });
     }
     let mut used = BTreeSet::new();
     for SavedTask { task, .. } in tasks {

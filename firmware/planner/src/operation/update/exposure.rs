@@ -22,7 +22,7 @@ pub(super) fn of(state: &ClusterState, service: &Service) -> Option<String> {
         .iter()
         .map(|device| &device.target)
         .chain(container.mounts.iter().map(|mount| &mount.target));
-    let reason = if task.network() == ContainerNetwork::Board {
+    let reason = if task.network() == ContainerNetwork::Host {
         "uses the host's network"
     } else if networks.any(|network| network.spec.driver.is_lan()) {
         "has its own address on the LAN"

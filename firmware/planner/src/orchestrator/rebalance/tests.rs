@@ -79,7 +79,7 @@ fn a_single_replica_is_not_rebalanced_unless_it_may_overlap() {
         world.change_node(2, |spec| spec.availability = bramble_cluster::Availability::Active);
         world.live_for(Duration::from_secs(60));
         let sum: Vec<usize> = (0..2)
-            .map(|board| services.iter().map(|service| world.spread(*service)[board]).sum())
+            .map(|node| services.iter().map(|service| world.spread(*service)[node]).sum())
             .collect();
         assert_eq!(sum, expected);
     }
@@ -94,7 +94,7 @@ fn nodes_are_balanced_across_services_too() {
     world.change_node(3, |spec| spec.availability = bramble_cluster::Availability::Active);
     world.live_for(Duration::from_secs(60));
     let sum: Vec<usize> = (0..3)
-        .map(|board| services.iter().map(|service| world.spread(*service)[board]).sum())
+        .map(|node| services.iter().map(|service| world.spread(*service)[node]).sum())
         .collect();
     assert_eq!(sum, [2, 2, 2]);
     for service in services {
@@ -105,8 +105,8 @@ fn nodes_are_balanced_across_services_too() {
 #[test]
 fn rebalancing_respects_spread_preferences() {
     let mut world = World::new(3);
-    for (board, room) in [(1, "attic"), (2, "attic"), (3, "cellar")] {
-        world.label(board, "room", room);
+    for (node, room) in [(1, "attic"), (2, "attic"), (3, "cellar")] {
+        world.label(node, "room", room);
     }
     let mut web = spec("web", 4);
     std::sync::Arc::make_mut(&mut web.task)

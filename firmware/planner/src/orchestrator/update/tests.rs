@@ -376,7 +376,7 @@ fn fifty_slots_roll_in_as_many_rounds_as_there_are_steps() {
 }
 
 /// A start-first service whose two replicas fill the only node.
-fn on_a_full_board(world: &mut World) -> ServiceId {
+fn on_a_full_node(world: &mut World) -> ServiceId {
     let mut web = spec("web", 2);
     Arc::make_mut(&mut web.task).resources.reserved_memory_bytes = 512 * MIB;
     web.update.order = UpdateOrder::StartFirst;
@@ -392,7 +392,7 @@ fn waiting(world: &World, service: ServiceId) -> usize {
 #[test]
 fn a_rollback_before_the_successor_ran_keeps_the_running_tasks() {
     let mut world = World::new(1);
-    let service = on_a_full_board(&mut world);
+    let service = on_a_full_node(&mut world);
     let before: Vec<_> = world.claims(service).iter().map(|task| task.id).collect();
     world.change_task(service, |task| task.force_update = 1);
     world.settle();
@@ -408,7 +408,7 @@ fn a_rollback_before_the_successor_ran_keeps_the_running_tasks() {
 #[test]
 fn a_pending_successor_counts_towards_the_next_rollouts_parallelism() {
     let mut world = World::new(1);
-    let service = on_a_full_board(&mut world);
+    let service = on_a_full_node(&mut world);
     for revision in 1..5 {
         world.change_task(service, |task| task.force_update = revision);
         world.settle();
@@ -419,7 +419,7 @@ fn a_pending_successor_counts_towards_the_next_rollouts_parallelism() {
 #[test]
 fn an_outdated_pending_successor_does_not_displace_its_predecessor() {
     let mut world = World::new(1);
-    let service = on_a_full_board(&mut world);
+    let service = on_a_full_node(&mut world);
     world.change_task(service, |task| task.force_update = 1);
     world.settle();
     world.pass(crate::timing::CAPACITY_TIMEOUT);
@@ -452,7 +452,7 @@ fn a_rollout_task_lost_before_it_ran_keeps_its_slot_busy() {
 #[test]
 fn an_earlier_successor_that_is_current_again_keeps_its_slot_busy() {
     let mut world = World::new(1);
-    let service = on_a_full_board(&mut world);
+    let service = on_a_full_node(&mut world);
     world.change_task(service, |task| task.force_update = 1);
     world.settle();
     world.change_task(service, |task| task.force_update = 2);
@@ -469,7 +469,7 @@ fn an_earlier_successor_that_is_current_again_keeps_its_slot_busy() {
 #[test]
 fn an_outdated_pending_successor_beyond_parallelism_is_removed() {
     let mut world = World::new(1);
-    let service = on_a_full_board(&mut world);
+    let service = on_a_full_node(&mut world);
     world.change(service, |spec| {
         Arc::make_mut(&mut spec.task).force_update = 1;
         spec.update.parallelism = 2;

@@ -9,7 +9,7 @@ use crate::{
     draft::Draft,
     scheduler::{colocation::peer_volumes, filter::group_obstacle},
     timing::REBUILD_AFTER,
-    view::{Board, View},
+    view::{NodeInfo, View},
     volumes::migration::companions,
 };
 
@@ -47,7 +47,7 @@ impl<'a> Placement<'a> {
             let (node, _) = self.replication.peer_of(primary)?;
             return state.member(node).map(|it| it.id);
         }
-        let node = self.view.board(state.failover_node(self.volume)?)?;
+        let node = self.view.node(state.failover_node(self.volume)?)?;
         let is_lost = state.member(primary).is_none();
         let is_current = |volume: &Volume| self.is_current_on(volume, node.id);
         // A service that only reads, such as an exporter, does not hold the others back.
@@ -68,7 +68,7 @@ impl<'a> Placement<'a> {
     /// Whether the previous primary can take the volume back from an unavailable new one.
     pub(super) fn can_revert(&self) -> bool {
         let Replication { fallback, forced, copies, .. } = self.replication;
-        fallback.and_then(|node| self.view.board(node)).is_some_and(|node| {
+        fallback.and_then(|node| self.view.node(node)).is_some_and(|node| {
             forced.is_none()
                 && node.state == NodeState::Ready
                 && !node.node.has_left
@@ -82,7 +82,7 @@ impl<'a> Placement<'a> {
     pub(super) fn home(&self) -> Option<NodeId> {
         let requested = self.group.iter().filter_map(|it| it.replication.as_ref()?.move_to).min();
         let primaries = |node: NodeId| self.group.iter().filter(|it| it.node == node).count();
-        let suits = |node: &&Board<'_>| {
+        let suits = |node: &&NodeInfo<'_>| {
             let mut plain = self.group.iter().filter(|it| it.replication.is_none());
             let keeps_tasks =
                 node.state == NodeState::Ready && !node.is_leaving && primaries(node.id) > 0;
@@ -94,7 +94,7 @@ impl<'a> Placement<'a> {
                 && plain.all(|it| it.migration.map_or(it.node, |migration| migration.to) == node.id)
         };
         let holders =
-            self.group.iter().flat_map(|it| it.nodes()).filter_map(|it| self.view.board(it));
+            self.group.iter().flat_map(|it| it.nodes()).filter_map(|it| self.view.node(it));
         requested.or_else(|| {
             holders
                 .filter(suits)
@@ -128,7 +128,7 @@ impl<'a> Placement<'a> {
         if differing.is_some() {
             return differing;
         }
-        let is_possible = self.view.board(to).is_some_and(|node| self.can_hold(node));
+        let is_possible = self.view.node(to).is_some_and(|node| self.can_hold(node));
         (!is_possible).then(|| "the destination node became unavailable".to_owned())
     }
 
@@ -146,17 +146,17 @@ impl<'a> Placement<'a> {
             return None;
         }
         let volumes = self.view.state.volumes();
-        let is_free = |node: &&Board<'_>| {
+        let is_free = |node: &&NodeInfo<'_>| {
             self.can_hold(node)
                 && !self.replication.copies.contains_key(&node.id)
                 && !volumes.survey().is_retiring(node.id, self.volume.copy.id)
         };
-        let free = |node: NodeId| self.view.board(node).filter(is_free).map(|it| it.id);
+        let free = |node: NodeId| self.view.node(node).filter(is_free).map(|it| it.id);
         if let Some(node) = home.and_then(free) {
             return Some(node);
         }
         let best = || {
-            self.view.boards.iter().filter(is_free).min_by_key(|node| {
+            self.view.nodes.iter().filter(is_free).min_by_key(|node| {
                 let has_companion = self.second_copies().any(|(holder, _)| holder == node.id);
                 let copies =
                     volumes.replicated().filter(|(_, it)| it.copies.contains_key(&node.id));
@@ -166,7 +166,7 @@ impl<'a> Placement<'a> {
                 (!self.can_run(node), !has_companion, !is_planned, copies.count())
             })
         };
-        let current = second.and_then(|(node, copy)| Some((self.view.board(node)?, copy)));
+        let current = second.and_then(|(node, copy)| Some((self.view.node(node)?, copy)));
         let Some((node, copy)) = current.filter(|(it, _)| !it.node.has_left) else {
             return best().map(|it| it.id);
         };
@@ -184,7 +184,7 @@ impl<'a> Placement<'a> {
         let (newest, copy) =
             self.second_copies().max_by_key(|(holder, it)| (it.placed, *holder))?;
         free(newest).filter(|_| {
-            copy.is_in_sync && self.view.board(newest).is_some_and(|it| self.can_run(it))
+            copy.is_in_sync && self.view.node(newest).is_some_and(|it| self.can_run(it))
         })
     }
 
@@ -195,14 +195,14 @@ impl<'a> Placement<'a> {
         beside.filter_map(|it| it.replication.as_ref()?.peer_of(it.node))
     }
 
-    fn can_hold(&self, node: &Board<'_>) -> bool {
+    fn can_hold(&self, node: &NodeInfo<'_>) -> bool {
         let local = self.view.state.volumes().local(&self.volume.copy.name, node.id);
         node.is_open()
             && node.node.replication_obstacle().is_none()
             && local.is_none_or(|it| it.copy.id == self.volume.copy.id)
     }
 
-    fn can_run(&self, node: &Board<'_>) -> bool {
+    fn can_run(&self, node: &NodeInfo<'_>) -> bool {
         group_obstacle(node, &self.services).is_none()
     }
 
@@ -226,7 +226,7 @@ impl<'a> Placement<'a> {
     }
 }
 
-fn unusable_since(node: &Board<'_>, copy: &Replica) -> Option<Timestamp> {
+fn unusable_since(node: &NodeInfo<'_>, copy: &Replica) -> Option<Timestamp> {
     let down = (node.state == NodeState::Down).then_some(node.node.status.since);
     let incapable = node.node.replication_obstacle().map(|_| node.node.updated_at);
     [down, incapable, copy.failure.as_ref().map(|it| it.at)].into_iter().flatten().min()

@@ -31,7 +31,7 @@ fn behind(plan: &Plan, frontend: Frontend) -> Vec<String> {
 fn only_the_local_proxy_reaches_upstreams_and_avoids_silent_nodes() {
     let upstream = Frontend::Virtual([240, 0, 0, 1].into(), Subnet::new([10, 0, 4, 1].into(), 32));
     let map = routed(&[1, 2]);
-    let host = map.boards[&node(3)].ip.unwrap().to_string();
+    let host = map.nodes[&node(3)].ip.unwrap().to_string();
     assert_eq!(behind(&plan(&map, &[]), upstream), [host.as_str(), "10.0.5.2"]);
     assert_eq!(behind(&plan(&map, &[2]), upstream), [host]);
     assert!(plan(&map, &[]).unrouted().contains(&MappedIngress::upstream_range()));

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::SocketAddr};
 
 use bramble_cluster::{
-    Address, Attachment, ContainerId, MappedBoard, MappedNetwork, MappedTask, NetworkDriver,
+    Address, Attachment, ContainerId, MappedNode, MappedNetwork, MappedTask, NetworkDriver,
     NetworkId, NetworkMap, NodeId, ServiceId, Slot, Subnet, TaskId,
 };
 
@@ -32,7 +32,7 @@ fn address(network: NetworkId, number: u8) -> Address {
 
 /// A map of three nodes, with tasks given as (number, node, networks).
 fn map(tasks: &[(u8, u8, &[NetworkId])]) -> NetworkMap {
-    let board = |number: u8| MappedBoard {
+    let member = |number: u8| MappedNode {
         hostname: format!("board{number}"),
         addresses: vec![SocketAddr::from(([192, 0, 2, number], 7420))],
         is_ready: true,
@@ -48,11 +48,11 @@ fn map(tasks: &[(u8, u8, &[NetworkId])]) -> NetworkMap {
         is_encrypted: id != PLAIN,
         driver: NetworkDriver::Mesh,
     };
-    let task = |(number, board, networks): &(u8, u8, &[NetworkId])| {
+    let task = |(number, member, networks): &(u8, u8, &[NetworkId])| {
         let task = MappedTask {
             service: ServiceId::from_random(1),
             slot: Slot::Replica(u32::from(*number)),
-            node: node(*board),
+            node: node(*member),
             addresses: networks.iter().map(|network| address(*network, *number)).collect(),
             is_serving: true,
             hostname: String::new(),
@@ -60,7 +60,7 @@ fn map(tasks: &[(u8, u8, &[NetworkId])]) -> NetworkMap {
         (TaskId::from_random(u128::from(*number)), task)
     };
     NetworkMap {
-        boards: (1..=3).map(|number| (node(number), board(number))).collect(),
+        nodes: (1..=3).map(|number| (node(number), member(number))).collect(),
         networks: [PLAIN, SECRET, OTHER].map(|id| (id, network(id))).into(),
         tasks: tasks.iter().map(task).collect(),
         ..NetworkMap::default()

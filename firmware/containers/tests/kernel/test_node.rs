@@ -27,17 +27,17 @@ use tokio::io::AsyncReadExt;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 const STAND_IN: &str = env!("CARGO_BIN_EXE_bramble-stand-in");
 
-static BOARDS: AtomicU32 = AtomicU32::new(0);
+static NODES: AtomicU32 = AtomicU32::new(0);
 
 /// A test node, which is stopped on drop.
 #[derive(Debug)]
-pub(crate) struct Board {
+pub(crate) struct TestNode {
     pub(crate) layout: Layout,
     pub(crate) supervisor: Child,
     directory: TempDir,
 }
 
-impl Board {
+impl TestNode {
     /// A node whose daemon is this test.
     pub(crate) fn start() -> Self {
         Self::start_with(&["idle"])
@@ -94,7 +94,7 @@ impl Board {
     ) -> Self {
         assert!(geteuid().is_root(), "these tests make real containers and must run as root");
         let directory = tempfile::tempdir().unwrap();
-        let number = BOARDS.fetch_add(1, Ordering::Relaxed);
+        let number = NODES.fetch_add(1, Ordering::Relaxed);
         let cgroup = format!("/bramble-test/{}-{number}", std::process::id());
         let layout = Layout::new(directory.path().join("run"), directory.path().join("data"), cgroup);
         make_rootfs(&directory.path().join("rootfs"));
@@ -137,7 +137,7 @@ impl Board {
     pub(crate) fn shell(&self, number: u128, line: &str) -> ContainerRequest {
         ContainerRequest {
             id: ContainerId::from_random(number),
-            owner: Owner::Board,
+            owner: Owner::Standalone,
             spec: ContainerSpec {
                 arguments: vec!["/bin/sh".to_owned(), "-c".to_owned(), line.to_owned()],
                 stop_grace_period: Some(Duration::from_secs(1)),
@@ -147,7 +147,7 @@ impl Board {
             resources: ResourceLimits::default(),
             log_driver: None,
             rootfs: self.rootfs(),
-            network: NetworkMode::Board,
+            network: NetworkMode::Host,
             log: None,
             share: Share::default(),
             privileges: Privileges::default(),
@@ -196,7 +196,7 @@ impl Board {
     }
 }
 
-impl Drop for Board {
+impl Drop for TestNode {
     fn drop(&mut self) {
         if self.supervisor.try_wait().unwrap().is_none() {
             self.signal_supervisor(Signal::SIGTERM);

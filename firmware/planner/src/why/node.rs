@@ -15,7 +15,7 @@ use super::{
 use crate::{health, heard::Heard, timing::REBALANCE_AFTER, view::View};
 
 /// Explains whether a node accepts tasks, and the effect on its current ones.
-pub fn why_board(state: &ClusterState, now: Timestamp, node: &Node) -> Explanation {
+pub fn why_node(state: &ClusterState, now: Timestamp, node: &Node) -> Explanation {
     let heard = Heard::default();
     let view = View::new(state, &heard, &BTreeMap::new(), now);
     let name = node.description.hostname.clone();
@@ -72,11 +72,11 @@ pub fn why_board(state: &ClusterState, now: Timestamp, node: &Node) -> Explanati
 fn vote(state: &ClusterState, node: &Node) -> String {
     let managers = state.nodes().values().filter(|node| node.role == Role::Manager).count();
     let by_hand = if node.spec.role.is_some() { " (set manually)" } else { "" };
-    let boards = counted(state.nodes().len(), "node");
+    let nodes = counted(state.nodes().len(), "node");
     match node.role {
         Role::Manager => {
-            format!("is a manager{by_hand}: the voters are {managers} of {boards}")
+            format!("is a manager{by_hand}: the voters are {managers} of {nodes}")
         }
-        Role::Worker => format!("is a worker{by_hand}: the voters are {managers} of {boards}"),
+        Role::Worker => format!("is a worker{by_hand}: the voters are {managers} of {nodes}"),
     }
 }

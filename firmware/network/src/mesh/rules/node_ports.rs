@@ -8,7 +8,7 @@ use nlink::netlink::nftables::{
 };
 
 use super::{SCTP, address, destination, ipv6};
-use crate::{linked::BoardPort, mesh::plan::Plan};
+use crate::{linked::NodePort, mesh::plan::Plan};
 
 /// The 32-bit registers that hold a lookup key.
 const WORDS: [Register; 6] = [
@@ -70,7 +70,7 @@ impl Kind {
         (SetKeyType::Concat(key), SetKeyType::Concat(vec![ip, SetKeyType::InetService]))
     }
 
-    fn element(self, port: &BoardPort) -> SetElement {
+    fn element(self, port: &NodePort) -> SetElement {
         let mut key =
             vec![SetElement::inet_proto(number(port.protocol)), SetElement::port(port.port)];
         if self.is_bound {

@@ -30,19 +30,19 @@ pub fn node(number: usize) -> NodeId {
 }
 
 /// Several nodes, some of them running.
-pub struct Boards {
+pub struct TestNodes {
     pub fabric: Fabric,
     directory: TempDir,
-    running: Vec<Option<Board>>,
+    running: Vec<Option<TestNode>>,
 }
 
 /// A running node.
-pub struct Board {
+pub struct TestNode {
     pub consensus: Consensus,
     runtime: Option<Runtime>,
 }
 
-impl Drop for Board {
+impl Drop for TestNode {
     /// Stops abruptly, like SIGKILL.
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
@@ -51,25 +51,25 @@ impl Drop for Board {
     }
 }
 
-impl Boards {
+impl TestNodes {
     /// Starts `count` nodes that are not in a cluster.
     pub fn started(count: usize) -> Self {
         let directory = TempDir::new().expect("a directory");
         let running = (0..count).map(|_| None).collect();
-        let mut boards = Self { fabric: Fabric::default(), directory, running };
+        let mut nodes = Self { fabric: Fabric::default(), directory, running };
         for number in 0..count {
-            boards.start(number);
+            nodes.start(number);
         }
-        boards
+        nodes
     }
 
     /// Starts a cluster of `count` managers, bootstrapped by the first.
     pub fn managing(count: usize) -> Self {
-        let boards = Self::started(count);
-        boards.bootstrap(0);
-        boards.change_voters(0, 0..count).expect("the voters changed");
-        boards.await_all(0..count, "all know the leader", |_, seen| seen.leader.is_some());
-        boards
+        let nodes = Self::started(count);
+        nodes.bootstrap(0);
+        nodes.change_voters(0, 0..count).expect("the voters changed");
+        nodes.await_all(0..count, "all know the leader", |_, seen| seen.leader.is_some());
+        nodes
     }
 
     /// The directory of a node's log.
@@ -99,7 +99,7 @@ impl Boards {
             runtime: runtime.handle().clone(),
         }))?;
         self.fabric.plug(consensus.clone(), runtime.handle().clone());
-        self.running[number] = Some(Board { consensus, runtime: Some(runtime) });
+        self.running[number] = Some(TestNode { consensus, runtime: Some(runtime) });
         Ok(())
     }
 
@@ -127,14 +127,14 @@ impl Boards {
 
     /// A node's consensus handle and runtime.
     pub fn door(&self, number: usize) -> (Consensus, Handle) {
-        let board = self.running[number].as_ref().expect("the node runs");
-        let runtime = board.runtime.as_ref().expect("it has a runtime");
-        (board.consensus.clone(), runtime.handle().clone())
+        let node = self.running[number].as_ref().expect("the node runs");
+        let runtime = node.runtime.as_ref().expect("it has a runtime");
+        (node.consensus.clone(), runtime.handle().clone())
     }
 
     fn run<T>(&self, number: usize, work: impl Future<Output = T>) -> T {
-        let board = self.running[number].as_ref().expect("the node runs");
-        board.runtime.as_ref().expect("it has a runtime").block_on(work)
+        let node = self.running[number].as_ref().expect("the node runs");
+        node.runtime.as_ref().expect("it has a runtime").block_on(work)
     }
 
     /// Bootstraps a cluster.
@@ -203,11 +203,11 @@ impl Boards {
     /// Waits until a condition is true on each of these nodes.
     pub fn await_all(
         &self,
-        boards: impl IntoIterator<Item = usize>,
+        nodes: impl IntoIterator<Item = usize>,
         what: &str,
         holds: impl Fn(&ClusterState, &Leadership) -> bool,
     ) {
-        for number in boards {
+        for number in nodes {
             wait_until(&format!("node {number}: {what}"), || {
                 holds(&self.state(number), &self.leadership(number))
             });
@@ -215,25 +215,25 @@ impl Boards {
     }
 
     /// Waits until these nodes have the same state, and returns it.
-    pub fn await_agreement(&self, boards: impl IntoIterator<Item = usize>) -> Arc<ClusterState> {
-        let boards: Vec<usize> = boards.into_iter().collect();
+    pub fn await_agreement(&self, nodes: impl IntoIterator<Item = usize>) -> Arc<ClusterState> {
+        let nodes: Vec<usize> = nodes.into_iter().collect();
         let began = Instant::now();
         loop {
-            let first = self.state(boards[0]);
-            if boards.iter().all(|number| self.state(*number) == first) {
+            let first = self.state(nodes[0]);
+            if nodes.iter().all(|number| self.state(*number) == first) {
                 return first;
             }
-            assert!(began.elapsed() < TIMEOUT, "no agreement: {}", self.describe(&boards));
+            assert!(began.elapsed() < TIMEOUT, "no agreement: {}", self.describe(&nodes));
             std::thread::sleep(Duration::from_millis(2));
         }
     }
 
-    fn describe(&self, boards: &[usize]) -> String {
+    fn describe(&self, nodes: &[usize]) -> String {
         let describe = |number: &usize| {
             let (state, seen) = (self.state(*number), self.leadership(*number));
             format!("\nboard {number}: version {}, {seen:?}", state.version())
         };
-        boards.iter().map(describe).collect()
+        nodes.iter().map(describe).collect()
     }
 }
 

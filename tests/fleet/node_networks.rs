@@ -29,7 +29,7 @@ fn get(host: &str, port: u16) -> String {
 
 /// Fetches a URL from the node.
 fn fetch(lab: &Lab, url: &str) -> Option<String> {
-    let mut curl = lab.on_board(1, "curl");
+    let mut curl = lab.on_node(1, "curl");
     let output = curl.args(["--silent", "--fail", "--max-time", "5", url]).output().expect("curl");
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
@@ -105,7 +105,7 @@ fn containers_on_one_node_resolve_each_other_and_publish_ports() {
     lab.docker(1, &["network", "connect", "front", "web"]);
     lab.wait("it is back after it had no network", || answers("front", "web", 80, "web"));
 
-    let mut flush = lab.on_board(1, "nft");
+    let mut flush = lab.on_node(1, "nft");
     assert!(flush.args(["flush", "ruleset"]).status().expect("nft").success());
     lab.wait("a flushed firewall is restored", || fetch(&lab, "http://10.67.0.1:8080/").is_some());
     // Container networking survives a daemon restart.

@@ -25,14 +25,14 @@ pub(crate) const OTHER_KEY: ClusterKey = ClusterKey::from_bytes([2; 32]);
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running node.
-pub(crate) struct Board {
+pub(crate) struct TestNode {
     pub(crate) peering: Peering,
     pub(crate) directory: Arc<TempDir>,
 }
 
 /// A node that has bootstrapped a cluster and admits others.
 pub(crate) struct Manager {
-    pub(crate) board: Board,
+    pub(crate) node: TestNode,
     pub(crate) ledger: Ledger,
     task: JoinHandle<()>,
 }
@@ -61,7 +61,7 @@ pub(crate) fn config(directory: &Path, key: Option<ClusterKey>) -> PeeringConfig
     }
 }
 
-impl Board {
+impl TestNode {
     /// Starts a node with an empty state directory.
     pub(crate) async fn new(key: Option<ClusterKey>) -> anyhow::Result<Self> {
         Self::on(Arc::new(tempfile::tempdir()?), key).await
@@ -98,11 +98,11 @@ impl Board {
 impl Manager {
     /// Starts a node and bootstraps a cluster on it.
     pub(crate) async fn bootstrap(key: Option<ClusterKey>) -> anyhow::Result<Self> {
-        Self::bootstrap_on(Board::new(key).await?)
+        Self::bootstrap_on(TestNode::new(key).await?)
     }
 
-    pub(crate) fn bootstrap_on(board: Board) -> anyhow::Result<Self> {
-        let bootstrap = board.peering.draft_cluster()?;
+    pub(crate) fn bootstrap_on(node: TestNode) -> anyhow::Result<Self> {
+        let bootstrap = node.peering.draft_cluster()?;
         let members = BTreeMap::from([(bootstrap.node.id, bootstrap.node.key)]);
         let book = Book {
             cluster: bootstrap.cluster,
@@ -111,22 +111,22 @@ impl Manager {
             lifetime: CERTIFICATE_LIFETIME,
             is_renewing: true,
         };
-        board.peering.adopt(&book.cluster)?;
-        board.peering.set_join_secrets(Some(book.cluster.join_secrets.clone()));
-        board.peering.set_status(MemberStatus { is_manager: true, ..Default::default() });
-        board.peering.directory().set_managers(&[board.peer()]);
+        node.peering.adopt(&book.cluster)?;
+        node.peering.set_join_secrets(Some(book.cluster.join_secrets.clone()));
+        node.peering.set_status(MemberStatus { is_manager: true, ..Default::default() });
+        node.peering.directory().set_managers(&[node.peer()]);
         let ledger = Arc::new(Mutex::new(book));
-        let admissions = board.peering.admissions().expect("the queue is not taken yet");
-        let task = tokio::spawn(admit(board.peering.clone(), ledger.clone(), admissions));
-        Ok(Self { board, ledger, task })
+        let admissions = node.peering.admissions().expect("the queue is not taken yet");
+        let task = tokio::spawn(admit(node.peering.clone(), ledger.clone(), admissions));
+        Ok(Self { node, ledger, task })
     }
 
     pub(crate) fn peering(&self) -> &Peering {
-        &self.board.peering
+        &self.node.peering
     }
 
     pub(crate) fn peer(&self) -> Peer {
-        self.board.peer()
+        self.node.peer()
     }
 
     pub(crate) fn asked(&self) -> Vec<(NodeId, JoinMethod)> {
@@ -134,10 +134,10 @@ impl Manager {
     }
 
     /// Starts a node and joins it to this cluster.
-    pub(crate) async fn joined_by(&self, key: ClusterKey) -> anyhow::Result<Board> {
-        let board = Board::new(Some(key)).await?;
-        board.peering.join(&self.peer()).await?;
-        Ok(board)
+    pub(crate) async fn joined_by(&self, key: ClusterKey) -> anyhow::Result<TestNode> {
+        let node = TestNode::new(Some(key)).await?;
+        node.peering.join(&self.peer()).await?;
+        Ok(node)
     }
 }
 

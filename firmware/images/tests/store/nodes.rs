@@ -10,7 +10,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use bramble_images::{BlobSource, BoardSource, ImageStore};
+use bramble_images::{BlobSource, PeerSource, ImageStore};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 
 /// A stream to a store that serves it.
@@ -41,7 +41,7 @@ impl Traffic {
 }
 
 /// A node that serves `store`. Its nth stream is interrupted after `cuts[n]` bytes, if given.
-pub(crate) fn board(store: &ImageStore, cuts: &[u64]) -> (Box<dyn BlobSource>, Arc<Traffic>) {
+pub(crate) fn node(store: &ImageStore, cuts: &[u64]) -> (Box<dyn BlobSource>, Arc<Traffic>) {
     let traffic = Arc::new(Traffic::default());
     let (store, cuts, counted) = (store.clone(), cuts.to_vec(), Arc::clone(&traffic));
     let source = named("holder", move || {
@@ -57,7 +57,7 @@ pub(crate) fn named<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     name: &str,
     connect: impl Fn() -> io::Result<S> + Send + 'static,
 ) -> Box<dyn BlobSource> {
-    Box::new(BoardSource::new(name, move || std::future::ready(connect())))
+    Box::new(PeerSource::new(name, move || std::future::ready(connect())))
 }
 
 /// A stream that counts received bytes and ends after a limit.

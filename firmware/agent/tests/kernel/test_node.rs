@@ -41,10 +41,10 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const IMAGE: &str = "docker.io/library/sleeper:latest";
 const STAND_IN: &str = env!("CARGO_BIN_EXE_bramble-agent-stand-in");
 
-static BOARDS: AtomicU32 = AtomicU32::new(0);
+static NODES: AtomicU32 = AtomicU32::new(0);
 
 /// A test node, torn down on drop.
-pub(crate) struct Board {
+pub(crate) struct TestNode {
     pub(crate) layout: Layout,
     pub(crate) images: ImageStore,
     pub(crate) image: Digest,
@@ -55,12 +55,12 @@ pub(crate) struct Board {
     directory: TempDir,
 }
 
-impl Board {
+impl TestNode {
     /// Returns a node and the listener for its agent's sessions.
     pub(crate) async fn start() -> (Self, Door) {
         assert!(geteuid().is_root(), "these tests make real containers and must run as root");
         let directory = tempfile::tempdir().expect("a directory");
-        let number = BOARDS.fetch_add(1, Ordering::Relaxed);
+        let number = NODES.fetch_add(1, Ordering::Relaxed);
         let cgroup = format!("/bramble-test/agent-{}-{number}", std::process::id());
         let layout = Layout::new(directory.path().join("run"), directory.path().join("data"), cgroup);
         let mut command = Command::new(STAND_IN);
@@ -172,7 +172,7 @@ impl Board {
         let rootfs = self.images.mount(&id.to_string(), self.image).await.expect("mounts");
         let request = ContainerRequest {
             id,
-            owner: Owner::Board,
+            owner: Owner::Standalone,
             spec: ContainerSpec {
                 arguments: ["/bin/sleep", "1000"].map(str::to_owned).to_vec(),
                 ..ContainerSpec::default()
@@ -181,7 +181,7 @@ impl Board {
             resources: ResourceLimits::default(),
             log_driver: None,
             rootfs,
-            network: NetworkMode::Board,
+            network: NetworkMode::Host,
             log: None,
             share: Share::default(),
             privileges: Privileges::default(),
@@ -220,7 +220,7 @@ impl Board {
     }
 }
 
-impl Drop for Board {
+impl Drop for TestNode {
     fn drop(&mut self) {
         let pid = Pid::from_raw(self.supervisor.id().try_into().expect("a pid"));
         for _ in 0..2 {

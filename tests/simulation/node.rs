@@ -25,7 +25,7 @@ pub(super) type Place = usize;
 
 /// A simulated node. Its ID changes if its SD card is replaced.
 #[derive(Debug)]
-pub(super) struct Board {
+pub(super) struct SimulatedNode {
     pub(super) id: NodeId,
     pub(super) resources: Resources,
     /// How far its clock is ahead, in milliseconds.
@@ -126,7 +126,7 @@ pub(super) struct Round {
     pub(super) wake_at: Option<u64>,
 }
 
-impl Board {
+impl SimulatedNode {
     pub(super) fn clock(&self, now: u64) -> Timestamp {
         Timestamp::from_millis(now + self.skew)
     }

@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn a_node_is_shown_with_warnings_and_boot_phases() -> Result<()> {
-        let board = json!({
+        let node = json!({
             "hostname": "pi-1", "node": "n", "address": "", "is_member": true, "profile": "rpi4",
             "problems": ["there is no network cable"],
             "boot": {
@@ -77,13 +77,13 @@ mod tests {
                 "phases": [{"name": "mounts", "started_ms": 3, "took_ms": 12, "note": "grown"}],
             },
         });
-        let board: NodeReport = read(&board)?;
+        let node: NodeReport = read(&node)?;
         assert_eq!(
-            describe(&board),
+            describe(&node),
             "Hostname: pi-1\nModel: rpi4\nNode: n\nSlot: a\nCluster: member\nData: in memory, lost \
              at the next reboot\nProblems:\n there is no network cable\n"
         );
-        let table = board.boot.as_ref().map(|boot| phases(boot).render(&ListFormat::default()));
+        let table = node.boot.as_ref().map(|boot| phases(boot).render(&ListFormat::default()));
         assert_eq!(
             table.transpose()?.unwrap_or_default(),
             "PHASE     STARTED   TOOK      NOTE\nkernel              900 ms\n\

@@ -23,34 +23,34 @@ const CONNECT_TIME: Duration = Duration::from_secs(5);
 const REASON_CHARACTERS: usize = 200;
 
 /// Another node that has an image.
-pub struct BoardSource<C, S> {
+pub struct PeerSource<C, S> {
     name: String,
     connect: C,
     /// The idle stream, reused for the next blob.
     idle: Option<S>,
 }
 
-impl<C, S> BoardSource<C, S> {
+impl<C, S> PeerSource<C, S> {
     /// Creates a source with a display name. `connect` opens a stream, also after an interruption.
     pub fn new(name: impl Display, connect: C) -> Self {
         Self { name: name.to_string(), connect, idle: None }
     }
 }
 
-impl<C, S> Display for BoardSource<C, S> {
+impl<C, S> Display for PeerSource<C, S> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.name)
     }
 }
 
-impl<C, S> fmt::Debug for BoardSource<C, S> {
+impl<C, S> fmt::Debug for PeerSource<C, S> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_tuple("BoardSource").field(&self.name).finish()
     }
 }
 
 #[async_trait]
-impl<C, F, S> BlobSource for BoardSource<C, S>
+impl<C, F, S> BlobSource for PeerSource<C, S>
 where
     C: Fn() -> F + Send,
     F: Future<Output = io::Result<S>> + Send,

@@ -14,7 +14,7 @@ const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 
 /// A resolved bind mount source.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum BoardPath {
+pub(crate) enum HostPath {
     There(PathBuf),
     /// Missing; a directory on the data partition is to be created in its place.
     ToMake(PathBuf),
@@ -31,37 +31,37 @@ pub(crate) enum BoardPath {
 /// An appliance's root file system is in memory, so missing paths are redirected to the data
 /// partition. This happens only if the data directory has a `paths` directory. Elsewhere the host's
 /// administrator decides which paths exist.
-pub(crate) fn find(layout: &Layout, source: &Path) -> BoardPath {
+pub(crate) fn find(layout: &Layout, source: &Path) -> HostPath {
     if DOCKER_SOCKETS.iter().any(|socket| Path::new(socket) == source) {
-        return BoardPath::There(layout.api_socket());
+        return HostPath::There(layout.api_socket());
     }
     if source == Path::new(MappedIngress::DASHBOARD_DIR) {
-        return BoardPath::There(layout.dashboard());
+        return HostPath::There(layout.dashboard());
     }
     if let Some(DiskPath { path, is_share, outage, .. }) = DiskPath::of(layout, source) {
         return match outage {
-            Some(outage) => BoardPath::Unavailable(outage),
-            None if is_share => BoardPath::Remote(path),
-            None if path.exists() => BoardPath::There(path),
-            None => BoardPath::ToMake(path),
+            Some(outage) => HostPath::Unavailable(outage),
+            None if is_share => HostPath::Remote(path),
+            None if path.exists() => HostPath::There(path),
+            None => HostPath::ToMake(path),
         };
     }
     if source.exists() {
-        return BoardPath::There(source.to_owned());
+        return HostPath::There(source.to_owned());
     }
     let kept = layout.paths().join(source.strip_prefix("/").unwrap_or(source));
     match (kept.exists(), layout.paths().is_dir()) {
-        (true, _) => BoardPath::There(kept),
-        (false, true) => BoardPath::ToMake(kept),
-        (false, false) => BoardPath::Missing,
+        (true, _) => HostPath::There(kept),
+        (false, true) => HostPath::ToMake(kept),
+        (false, false) => HostPath::Missing,
     }
 }
 
 /// The host path of a bind mount source, if it exists.
 pub fn host_path(layout: &Layout, source: &Path) -> Option<PathBuf> {
     match find(layout, source) {
-        BoardPath::There(path) | BoardPath::Remote(path) => Some(path),
-        BoardPath::ToMake(_) | BoardPath::Unavailable(_) | BoardPath::Missing => None,
+        HostPath::There(path) | HostPath::Remote(path) => Some(path),
+        HostPath::ToMake(_) | HostPath::Unavailable(_) | HostPath::Missing => None,
     }
 }
 
@@ -72,10 +72,10 @@ pub fn host_path(layout: &Layout, source: &Path) -> Option<PathBuf> {
 pub fn create_host_path(layout: &Layout, source: &Path) -> io::Result<()> {
     match find(layout, source) {
         // A directory on a share is created when the container starts.
-        BoardPath::There(_) | BoardPath::Remote(_) => Ok(()),
-        BoardPath::Unavailable(outage) => Err(io::Error::new(io::ErrorKind::NotConnected, outage)),
-        BoardPath::ToMake(path) => bramble_durable::create_dir_all(&path),
-        BoardPath::Missing => Err(io::Error::new(
+        HostPath::There(_) | HostPath::Remote(_) => Ok(()),
+        HostPath::Unavailable(outage) => Err(io::Error::new(io::ErrorKind::NotConnected, outage)),
+        HostPath::ToMake(path) => bramble_durable::create_dir_all(&path),
+        HostPath::Missing => Err(io::Error::new(
             io::ErrorKind::NotFound,
             format!(
                 "invalid mount config for type \"bind\": bind source path does not exist: {}",
@@ -96,13 +96,13 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let layout = Layout::new("/run/b", directory.path(), "/bramble");
         let source = &directory.path().join("missing/data");
-        assert_eq!(find(&layout, source), BoardPath::Missing);
+        assert_eq!(find(&layout, source), HostPath::Missing);
         fs::create_dir(layout.paths()).expect("made");
         let kept = directory.path().join("paths").join(source.strip_prefix("/").expect("absolute"));
-        assert_eq!(find(&layout, source), BoardPath::ToMake(kept.clone()));
+        assert_eq!(find(&layout, source), HostPath::ToMake(kept.clone()));
         fs::create_dir_all(&kept).expect("made");
-        assert_eq!(find(&layout, source), BoardPath::There(kept));
-        assert_eq!(find(&layout, directory.path()), BoardPath::There(directory.path().into()));
+        assert_eq!(find(&layout, source), HostPath::There(kept));
+        assert_eq!(find(&layout, directory.path()), HostPath::There(directory.path().into()));
     }
 
     #[test]
@@ -110,7 +110,7 @@ mod tests {
         let layout = Layout::new("/run/b", "/data/b", "/bramble");
         for socket in DOCKER_SOCKETS {
             let found = find(&layout, Path::new(socket));
-            assert_eq!(found, BoardPath::There("/run/b/bramble.sock".into()));
+            assert_eq!(found, HostPath::There("/run/b/bramble.sock".into()));
         }
     }
 }

@@ -86,7 +86,7 @@ impl Network {
     }
 
     /// Starts the uplink of node 1.
-    pub(crate) fn start(&self, settings: Settings) -> Board {
+    pub(crate) fn start(&self, settings: Settings) -> TestNode {
         let (told, status) = watch::channel(Status::default());
         let helper = in_namespace(&self.namespace(1), move |stop| {
             let runtime = tokio::runtime::Builder::new_current_thread()
@@ -105,7 +105,7 @@ impl Network {
                 }
             });
         });
-        Board { status, _helper: helper }
+        TestNode { status, _helper: helper }
     }
 }
 
@@ -119,12 +119,12 @@ impl Drop for Network {
 }
 
 /// A node whose uplink runs until this is dropped.
-pub(crate) struct Board {
+pub(crate) struct TestNode {
     status: watch::Receiver<Status>,
     _helper: Helper,
 }
 
-impl Board {
+impl TestNode {
     /// Waits until the status satisfies `is_right`, and returns the elapsed time.
     pub(crate) async fn wait(
         &mut self,

@@ -47,7 +47,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-struct Board {
+struct TestNode {
     now: Timestamp,
     /// Even-numbered tasks must not run twice.
     orders: BTreeMap<TaskId, AssignedTask>,
@@ -57,7 +57,7 @@ struct Board {
     starts: BTreeMap<TaskId, u32>,
 }
 
-impl Board {
+impl TestNode {
     fn new() -> Self {
         Self {
             now: NOW,
@@ -234,33 +234,33 @@ proptest! {
 
     #[test]
     fn a_node_converges_to_its_assignment(events in proptest::collection::vec(event(), 1..60)) {
-        let mut board = Board::new();
+        let mut node = TestNode::new();
         for event in &events {
-            board.happen(event);
+            node.happen(event);
         }
         // A container starts once per boot. After a power cut, the node cannot know of an
         // unreported start.
         let failures = events.iter().filter(|event| matches!(event, Event::PowerLoss)).count();
-        for starts in board.starts.values() {
+        for starts in node.starts.values() {
             assert!(*starts as usize <= 1 + failures, "started {starts} times");
         }
 
         // Once quorum returns, the node converges and all states are reported.
         for _ in 0..10 {
-            board.happen(&Event::Pass { milliseconds: 2_000, is_confirmed: true });
-            board.acknowledge();
+            node.happen(&Event::Pass { milliseconds: 2_000, is_confirmed: true });
+            node.acknowledge();
         }
-        let plan = plan_node(&board.assignment(), &board.observed, board.now);
+        let plan = plan_node(&node.assignment(), &node.observed, node.now);
         assert!(plan.actions.is_empty() && plan.reports.is_empty(), "{plan:?}");
-        for (id, order) in &board.orders {
-            let phase = board.observed.tasks.get(id).map(|task| &task.phase);
+        for (id, order) in &node.orders {
+            let phase = node.observed.tasks.get(id).map(|task| &task.phase);
             let runs = phase.is_some_and(Phase::is_live);
             let is_over = order.status.state.is_terminal();
             assert!(runs != is_over, "{order:?} is {phase:?}");
             assert!(order.desired == DesiredState::Running || is_over);
         }
-        for (id, task) in &board.observed.tasks {
-            assert!(board.orders.contains_key(id) || task.phase == Phase::Nothing, "{task:?}");
+        for (id, task) in &node.observed.tasks {
+            assert!(node.orders.contains_key(id) || task.phase == Phase::Nothing, "{task:?}");
         }
     }
 }
